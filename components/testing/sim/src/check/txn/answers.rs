@@ -2,7 +2,8 @@
 //!
 //! - A read at a timestamp equals the history there, and is noted for the commits that follow (T4, T5, T9, T18).
 //! - A read of the newest versions shows each transaction that was known to be committed before the call.
-//! - A scan of locks lists each old lock that was there during the whole call, and a resolve leaves none.
+//! - A scan of locks lists each old lock that was there during the whole call, and a resolve leaves none. A search
+//!   may pass a lock whose request is unanswered, unless that is an async prewrite (T28).
 //! - A repeated prewrite or commit is not told that it has failed, and an answer names the true commit timestamp (T18).
 //! - Safe points do not go back (T17).
 
@@ -19,7 +20,7 @@ use proto::kvrpcpb::{
 use types::range::successor;
 use types::{KeyRange, SafePoints, Timestamp};
 
-use super::history::{History, Moment, Write, only, shown, told};
+use super::history::{Held, History, Moment, Write, only, shown, told};
 use super::versions::NAME;
 use crate::check::Violation;
 use crate::observation::txn::TxnEvent;
@@ -43,11 +44,34 @@ struct Read<'a> {
 }
 
 impl Answers {
+    /// The history gets a lock at the write of the state engine, and the leader's index only just before the answer.
+    fn note_unanswered_locks(&self, history: &mut History) {
+        for (request, called) in self.calls.values() {
+            let (start_ts, mutations) = match &**request {
+                Request::PessimisticLock(lock) => (lock.start_version, &lock.mutations),
+                Request::Prewrite(prewrite) => (prewrite.start_version, &prewrite.mutations),
+                _ => continue,
+            };
+            for mutation in mutations {
+                if let Some(held) = history.rows.get_mut(&mutation.key).and_then(|row| row.held.as_mut())
+                    && held.lock.start_ts.get() == start_ts
+                    && held.since > *called
+                    && !held.lock.is_async
+                {
+                    held.listed_since = history.now;
+                }
+            }
+        }
+    }
+
     pub(super) fn observe(&mut self, event: &TxnEvent, history: &mut History) -> Result<(), Violation> {
         match event {
             TxnEvent::Called { call, request } => {
                 if let Request::DeleteRange(delete) = &**request {
                     history.destroy(KeyRange::new(delete.start_key.clone(), delete.end_key.clone()));
+                }
+                if matches!(**request, Request::ScanLock(_) | Request::ResolveLock(_)) {
+                    self.note_unanswered_locks(history);
                 }
                 self.calls.insert(*call, (Arc::clone(request), history.now));
                 Ok(())
@@ -277,7 +301,7 @@ fn check_locks(
     let at = Timestamp(scan.max_version);
     let listed: BTreeSet<Bytes> = got.locks.iter().map(|lock| lock.key.clone()).collect();
     for key in history.keys(&range).filter(|key| history.covers(key) && !listed.contains(*key)) {
-        if let Some(held) = history.held(key).filter(|held| held.lock.start_ts <= at && held.since < called) {
+        if let Some(held) = history.held(key).filter(|held| held.lock.start_ts <= at && held.listed_since < called) {
             return Err(format!("key {key:?}: a scan of locks at {at} misses the lock of {}", held.lock.start_ts));
         }
     }
@@ -294,9 +318,11 @@ fn check_resolve(
     region: &KeyRange,
 ) -> Result<(), String> {
     let start_ts = Timestamp(resolve.start_version);
+    // A request with keys waits for their latches.
+    let since = |held: &Held| if resolve.keys.is_empty() { held.listed_since } else { held.since };
     let is_left = |key: &&Bytes| {
         history.covers(key)
-            && history.held(key).is_some_and(|held| held.lock.start_ts == start_ts && held.since < called)
+            && history.held(key).is_some_and(|held| held.lock.start_ts == start_ts && since(held) < called)
     };
     let whole = within(region, &Bytes::new(), &Bytes::new()).filter(|_| resolve.keys.is_empty());
     let left = whole.iter().flat_map(|range| history.keys(range)).chain(&resolve.keys).find(is_left);

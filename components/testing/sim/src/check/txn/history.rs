@@ -37,6 +37,8 @@ pub(super) struct Held {
     pub(super) value: Option<Bytes>,
     /// Since when the key has a lock of this transaction and kind.
     pub(super) since: Moment,
+    /// A search for locks that is called later must find it. Until then its request may have been unanswered (T28).
+    pub(super) listed_since: Moment,
 }
 
 /// The history of one key.

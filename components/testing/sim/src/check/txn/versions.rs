@@ -156,9 +156,10 @@ fn set_lock(history: &mut History, key: &Bytes, row: &mut Row, lock: Option<Lock
         return Err(format!("transaction {start_ts} locks the key again after its end there"));
     }
     let value = value_of(row, lock.kind, start_ts, lock.value.clone())?;
-    let since = before.filter(|held| held.lock.kind == lock.kind).map_or(history.now, |held| held.since);
+    let same = before.filter(|held| held.lock.kind == lock.kind);
+    let (since, listed_since) = same.map_or((history.now, history.now), |held| (held.since, held.listed_since));
     row.holders.insert(start_ts);
-    row.held = Some(Held { lock, value, since });
+    row.held = Some(Held { lock, value, since, listed_since });
     Ok(())
 }
 

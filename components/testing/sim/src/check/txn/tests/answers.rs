@@ -98,6 +98,32 @@ fn a_scan_of_locks_misses_none() {
 }
 
 #[test]
+fn a_scan_of_locks_may_pass_a_lock_only_until_its_request_is_answered() {
+    let scan = || ScanLockRequest { max_version: 10, ..ScanLockRequest::default() };
+    let none = || Answer::ScanLock(ScanLockResponse::default());
+    let request = |key: &'static str, start_version| {
+        let mutations = vec![kvrpcpb::Mutation { key: key.into(), ..Default::default() }];
+        PrewriteRequest { mutations, start_version, ..Default::default() }
+    };
+    let locked_during = |request: PrewriteRequest, is_async| {
+        let mut script = Script::default();
+        let call = script.call(request);
+        let min_commit_ts = Timestamp(11);
+        script.prewrite(&[lock("a", &Lock { is_async, min_commit_ts, ..lock_of(Kind::Put, 10) })]).fine();
+        (script, call)
+    };
+    for (request, is_async) in [(request("b", 10), false), (request("a", 9), false), (request("a", 10), true)] {
+        locked_during(request, is_async).0.serve(scan(), none()).violates("versions", "misses the lock of 10");
+    }
+    let (mut script, call) = locked_during(request("a", 10), false);
+    script.serve(scan(), none()).fine();
+    script.answer(call, Answer::Prewrite(Default::default())).fine();
+    // A repeat has not written the lock, so it is no excuse.
+    script.call(request("a", 10));
+    script.serve(scan(), none()).violates("versions", "misses the lock of 10");
+}
+
+#[test]
 fn a_resolve_leaves_no_lock() {
     let resolve = |start_version| kvrpcpb::ResolveLockRequest { start_version, ..Default::default() };
     let mut script = Script::default();
