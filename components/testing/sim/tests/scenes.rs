@@ -198,6 +198,12 @@ scenes! {
     a_secondary_outlives_its_primary: 1;
     // A GC pass removes a delete, and keeps the versions that it hides (T20).
     a_delete_is_swept: 1;
+    // A batch of the GC is larger than the rest of the disk (D18).
+    gc_runs_on_spent_disks: 1;
+    // A leader throttles deletes only for its own disk (D18).
+    gc_runs_beside_spent_followers: 1;
+    // The throttle begins only on a spent disk (D18).
+    gc_slows_down_before_a_disk_is_spent: 1;
     // The time until the next resolve-locks pass begins again with each leader of the first region (T19).
     the_first_region_changes_leaders: 1;
     // The scans of a resolve-locks pass set a barrier, which delays the next pass (T19).
@@ -272,6 +278,8 @@ scenes! {
     a_swap_fails_on_a_due_key: 1;
     // The time in a late response counts as the present (X5).
     the_clocks_of_the_others_come_late: 1;
+    // A pass or a read deletes expired keys at full speed on a full disk (D18).
+    keys_expire_on_spent_disks: 1;
     // A hosted coordinator confirms its leadership only for timestamps (C5).
     a_deposed_coordinator_is_asked: 1;
     // A lease confirms a coordinator that has loaded its records in an earlier term (C5).
