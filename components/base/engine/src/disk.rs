@@ -6,6 +6,8 @@
 
 use std::io;
 
+use crate::Damage;
+
 /// The space of a disk, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskSpace {
@@ -45,6 +47,20 @@ pub trait Disk: Send + Sync + 'static {
     /// Whether the disk has that mark.
     fn is_banned(&self) -> bool {
         false
+    }
+
+    /// The damage that the disk has recorded.
+    fn damage(&self) -> Option<Damage> {
+        None
+    }
+
+    /// Records damage durably, unless the disk has a record of this kind or a worse one. Only a rebuild or a person
+    /// removes the record.
+    ///
+    /// # Errors
+    /// The file system's.
+    fn mark_damaged(&self, _damage: &Damage) -> io::Result<()> {
+        Ok(())
     }
 }
 

@@ -17,6 +17,7 @@
 pub mod change;
 #[cfg(any(test, feature = "conformance"))]
 pub mod conformance;
+pub mod damage;
 pub mod disk;
 pub mod ends;
 pub mod error;
@@ -32,6 +33,7 @@ pub mod split;
 pub mod state;
 
 pub use change::{Change, ChangeKind, Child, HashTask};
+pub use damage::{Damage, DamageKind};
 pub use disk::{Disk, DiskSpace, DiskUsage, Reserve};
 pub use error::{EngineError, Result};
 pub use id_counter::{ClosedCounter, IdCounter};

@@ -1,11 +1,11 @@
 //! The real disk below a store's data directory.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use engine::{Disk, DiskSpace};
+use engine::{Damage, Disk, DiskSpace};
 use rustix::fs::{FallocateFlags, StatVfs, fallocate, statvfs};
 use rustix::io::Errno;
 
@@ -17,6 +17,9 @@ const NAME: &str = "RESERVE";
 
 /// The mark of a banned store. The file is empty, so a full disk takes it too.
 const BANNED: &str = "BANNED";
+
+/// The record of lasting damage (R2, R3).
+const DAMAGED: &str = "DAMAGED";
 
 /// What a block counts in a file's metadata, however large the file system's own blocks are.
 const BLOCK_BYTES: u64 = 512;
@@ -73,6 +76,24 @@ impl Disk for DataDisk {
 
     fn is_banned(&self) -> bool {
         self.directory.join(BANNED).exists()
+    }
+
+    fn damage(&self) -> Option<Damage> {
+        let path = self.directory.join(DAMAGED);
+        path.exists().then(|| Damage::from_text(&fs::read_to_string(path).unwrap_or_default()))
+    }
+
+    fn mark_damaged(&self, damage: &Damage) -> io::Result<()> {
+        if self.damage().is_some_and(|known| known.kind >= damage.kind) {
+            return Ok(());
+        }
+        // A half-written file would count as the worst damage, so the text is durable before it gets the name.
+        let temporary = self.directory.join(format!("{DAMAGED}.{}", damage.kind.name()));
+        let mut file = File::create(&temporary)?;
+        file.write_all(damage.to_text().as_bytes())?;
+        file.sync_all()?;
+        fs::rename(temporary, self.directory.join(DAMAGED))?;
+        File::open(&self.directory)?.sync_all()
     }
 
     fn reserved(&self) -> u64 {

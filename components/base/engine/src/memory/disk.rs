@@ -18,8 +18,8 @@ use super::space::Space;
 use super::state::MemStateEngine;
 use super::state_content::StateContent;
 use crate::{
-    Disk, DiskSpace, EngineError, Entry, Family, HeartbeatAnswer, IngestFile, RegionLog, Result, SnapshotMarker,
-    StoreIdent,
+    Damage, Disk, DiskSpace, EngineError, Entry, Family, HeartbeatAnswer, IngestFile, RegionLog, Result,
+    SnapshotMarker, StoreIdent,
 };
 
 /// Bounds of the engines on a disk.
@@ -72,6 +72,7 @@ pub(super) struct DiskContents {
     pub(super) log: Mutex<LogDisk>,
     pub(super) state: Mutex<StateContent>,
     pub(super) files: Mutex<Files>,
+    damage: Mutex<Option<Damage>>,
     pub(super) faults: Faults,
     pub(super) space: Space,
     pub(super) is_crowded: AtomicBool,
@@ -95,6 +96,7 @@ impl MemDisk {
             log: Mutex::default(),
             state: Mutex::default(),
             files: Mutex::default(),
+            damage: Mutex::default(),
             faults: Faults::default(),
             space: Space::default(),
             is_crowded: AtomicBool::new(false),
@@ -287,6 +289,18 @@ impl Disk for MemDisk {
 
     fn reserve(&self, bytes: u64) -> std::io::Result<()> {
         self.shared.space.reserve(bytes)
+    }
+
+    fn damage(&self) -> Option<Damage> {
+        self.shared.damage.lock().clone()
+    }
+
+    fn mark_damaged(&self, damage: &Damage) -> std::io::Result<()> {
+        let mut known = self.shared.damage.lock();
+        if known.as_ref().is_none_or(|known| known.kind < damage.kind) {
+            *known = Some(damage.clone());
+        }
+        Ok(())
     }
 }
 
