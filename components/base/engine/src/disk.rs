@@ -62,6 +62,14 @@ pub trait Disk: Send + Sync + 'static {
     fn mark_damaged(&self, _damage: &Damage) -> io::Result<()> {
         Ok(())
     }
+
+    /// The name of the last file that the scrub has read; empty between two passes (R6).
+    fn scrub_cursor(&self) -> String {
+        String::new()
+    }
+
+    /// Notes that name. A note that gets lost costs only the reading of some files.
+    fn set_scrub_cursor(&self, _name: &str) {}
 }
 
 /// How much of a disk is kept back.

@@ -1,5 +1,5 @@
-//! Engine errors. All of them are fatal to the store that meets them, except [`EngineError::Busy`] and
-//! [`EngineError::Unfinished`].
+//! Engine errors. They are fatal to the store that meets them, except [`EngineError::Busy`],
+//! [`EngineError::Unfinished`], and a failed read that another replica can answer (R1).
 
 use std::path::PathBuf;
 
@@ -90,6 +90,23 @@ pub enum EngineError {
 }
 
 impl EngineError {
+    /// Whether a file has failed its checksum. RocksDB begins that verdict with this word. A record of ours that makes
+    /// no sense is no such proof, because a bug would spoil it at each replica.
+    pub fn is_damaged_file(&self) -> bool {
+        matches!(self, Self::Corruption { cause, .. } | Self::Poisoned { cause, .. } if cause.starts_with("Corruption:"))
+    }
+
+    /// The words of the operating system or of RocksDB, without our advice.
+    pub fn cause(&self) -> String {
+        match self {
+            Self::Io { cause, .. }
+            | Self::DiskFull { cause, .. }
+            | Self::Poisoned { cause, .. }
+            | Self::Corruption { cause, .. } => cause.clone(),
+            other => other.to_string(),
+        }
+    }
+
     /// The error's stable code.
     pub const fn code(&self) -> ErrorCode {
         ErrorCode(match self {

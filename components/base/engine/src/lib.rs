@@ -11,13 +11,15 @@
 //! This crate must never know RocksDB. `docs/internals/design/durability.md` has the rules `D1` to `D18` that the code
 //! cites.
 //!
-//! Reading order: [`log`] with [`marker`], [`state`], [`disk`], [`meta`], [`id_counter`], [`change`], [`split`],
-//! [`polling`], then [`memory`], and `conformance` (behind the feature of this name) for what every engine must do.
+//! Reading order: [`log`] with [`marker`], [`state`], [`disk`], [`damage`] with [`data_files`], [`meta`],
+//! [`id_counter`], [`change`], [`split`], [`polling`], then [`memory`], and `conformance` (behind the feature of this
+//! name) for what every engine must do.
 
 pub mod change;
 #[cfg(any(test, feature = "conformance"))]
 pub mod conformance;
 pub mod damage;
+pub mod data_files;
 pub mod disk;
 pub mod ends;
 pub mod error;
@@ -34,6 +36,7 @@ pub mod state;
 
 pub use change::{Change, ChangeKind, Child, HashTask};
 pub use damage::{Damage, DamageKind};
+pub use data_files::{DataFile, DataFiles};
 pub use disk::{Disk, DiskSpace, DiskUsage, Reserve};
 pub use error::{EngineError, Result};
 pub use id_counter::{ClosedCounter, IdCounter};

@@ -460,6 +460,11 @@ pub trait StateEngine: StateRead + 'static {
         Ok(0)
     }
 
+    /// The engine's files, if it has any (R6).
+    fn data_files(&self) -> Option<&dyn crate::DataFiles> {
+        None
+    }
+
     /// Counts for metrics and benchmarks.
     fn statistics(&self) -> StateStatistics;
 }

@@ -21,6 +21,9 @@ const BANNED: &str = "BANNED";
 /// The record of lasting damage (R2, R3).
 const DAMAGED: &str = "DAMAGED";
 
+/// The place at which the scrub goes on after a restart (R6).
+const SCRUB: &str = "SCRUB";
+
 /// What a block counts in a file's metadata, however large the file system's own blocks are.
 const BLOCK_BYTES: u64 = 512;
 
@@ -96,6 +99,14 @@ impl Disk for DataDisk {
         File::open(&self.directory)?.sync_all()
     }
 
+    fn scrub_cursor(&self) -> String {
+        fs::read_to_string(self.directory.join(SCRUB)).unwrap_or_default()
+    }
+
+    fn set_scrub_cursor(&self, name: &str) {
+        let _any_text_is_a_cursor = fs::write(self.directory.join(SCRUB), name);
+    }
+
     fn reserved(&self) -> u64 {
         // Its blocks and not its length: a copy of it may have none.
         fs::metadata(&self.reserve).map_or(0, |found| found.blocks() * BLOCK_BYTES)
@@ -125,6 +136,21 @@ mod tests {
         let found = |f_blocks, f_bavail| StatVfs { f_blocks, f_bavail, f_frsize: 4096, ..statvfs(".").unwrap() };
         assert_eq!(space_of(&found(0, 0)), None);
         assert_eq!(space_of(&found(2, 0)), Some(DiskSpace { capacity: 8192, available: 0 }));
+    }
+
+    #[test]
+    fn only_worse_damage_replaces_the_record() {
+        use engine::DamageKind::{Unreadable, WentBack};
+
+        let directory = tempfile::tempdir().unwrap();
+        let disk = DataDisk::open(directory.path()).unwrap();
+        assert_eq!(disk.damage(), None);
+        let cause_after = |kind, cause: &str| {
+            disk.mark_damaged(&Damage { kind, cause: cause.to_owned() }).unwrap();
+            DataDisk::open(directory.path()).unwrap().damage().unwrap().cause
+        };
+        let marks = [(Unreadable, "a"), (Unreadable, "b"), (WentBack, "c"), (Unreadable, "d")];
+        assert_eq!(marks.map(|(kind, cause)| cause_after(kind, cause)), ["a", "a", "c", "c"]);
     }
 
     #[test]

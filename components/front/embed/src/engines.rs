@@ -44,14 +44,17 @@ pub fn open_for(
     store::make_room(&disk, logger);
     let disk_bytes = disk.space().map_or(u64::MAX, |space| space.capacity);
     RocksStateEngine::check(&data_dir.join("state"))?;
-    let log = RocksLogEngine::open(&data_dir.join("log"), &log.for_disk(disk_bytes), logger.clone())?;
+    // RocksDB begins to compact while it opens, and would meet the damage at each start (R2).
+    let holds_compactions = disk.damage().is_some();
+    let log = LogEngineConfig { holds_compactions, ..log.for_disk(disk_bytes) };
+    let log = RocksLogEngine::open(&data_dir.join("log"), &log, logger.clone())?;
     engine::fail_point!("engines-log-opened");
     let kind = log.ident()?.map_or(kind_if_new, |ident| ident.kind);
     let has_layer = matches!(kind, ClusterKind::Layer(_));
     if wants_expiry && has_layer {
         warn!(logger, "TTL is for raw keys, and this cluster has none: remove storage.enable-ttl");
     }
-    let state = state.with_expiry(wants_expiry && !has_layer);
+    let state = StateEngineConfig { holds_compactions, ..state.with_expiry(wants_expiry && !has_layer) };
     let keys = match kind {
         ClusterKind::Raw => Keys::Raw,
         ClusterKind::Open | ClusterKind::Layer(_) => Keys::Rows,

@@ -38,6 +38,9 @@ pub struct LogEngineConfig {
     /// threads, as large as the largest of their settings. With 2 a single compaction holds all others up, those of the
     /// other engine, too.
     pub background_jobs: u32,
+    /// No setting: whether the engine opens without compactions, because its store is damaged (R2).
+    #[serde(skip)]
+    pub holds_compactions: bool,
 }
 
 /// Settings of the state engine.
@@ -69,6 +72,9 @@ pub struct StateEngineConfig {
     pub format_version: u8,
     /// In format 2, values of `default` with at least so many bytes lie in blob files. Zero for none.
     pub min_blob_bytes: u64,
+    /// No setting: whether the engine opens without compactions, because its store is damaged (R2).
+    #[serde(skip)]
+    pub holds_compactions: bool,
 }
 
 /// How blocks are compressed.
@@ -90,7 +96,13 @@ const MIB: u64 = 1 << 20;
 
 impl Default for LogEngineConfig {
     fn default() -> Self {
-        Self { memtable_bytes: 64 * MIB, max_memtable_bytes: 0, block_cache_bytes: 16 * MIB, background_jobs: 4 }
+        Self {
+            memtable_bytes: 64 * MIB,
+            max_memtable_bytes: 0,
+            block_cache_bytes: 16 * MIB,
+            background_jobs: 4,
+            holds_compactions: false,
+        }
     }
 }
 
@@ -107,6 +119,7 @@ impl Default for StateEngineConfig {
             subcompactions: 1,
             format_version: FIRST_FORMAT,
             min_blob_bytes: 4 << 10,
+            holds_compactions: false,
         }
     }
 }

@@ -17,12 +17,13 @@
 //! engine or a newer release made. `docs/internals/format.md` describes every key and record byte by byte.
 //!
 //! Reading order: [`config`], `format`, `keys`, `options`, then `log` and `state`; `records`, `reach` and `manifest`
-//! for the state of the files after a power cut or damage.
+//! for the state of the files after a power cut or damage; `data_files` for the scrub.
 
 #[macro_use(fail_point)]
 extern crate engine;
 
 pub mod config;
+mod data_files;
 mod database;
 mod error;
 mod format;

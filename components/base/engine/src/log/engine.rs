@@ -216,6 +216,11 @@ pub trait LogEngine: Send + Sync + 'static {
         0
     }
 
+    /// The engine's files, if it has any (R6).
+    fn data_files(&self) -> Option<&dyn crate::DataFiles> {
+        None
+    }
+
     /// Counts for metrics and benchmarks.
     fn statistics(&self) -> LogStatistics;
 }

@@ -7,8 +7,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use types::seed::Rng;
-use types::{InstanceId, StoreId};
+use types::{InstanceId, KeyRange, StoreId};
 
+use super::bad_table::{BadTable, TableFault};
 use super::fault::{Fault, FaultPoint, Faults};
 use super::file::decode;
 use super::files::Files;
@@ -18,7 +19,7 @@ use super::space::Space;
 use super::state::MemStateEngine;
 use super::state_content::StateContent;
 use crate::{
-    Damage, Disk, DiskSpace, EngineError, Entry, Family, HeartbeatAnswer, IngestFile, RegionLog, Result,
+    Damage, DataFiles, Disk, DiskSpace, EngineError, Entry, Family, HeartbeatAnswer, IngestFile, RegionLog, Result,
     SnapshotMarker, StoreIdent,
 };
 
@@ -73,6 +74,7 @@ pub(super) struct DiskContents {
     pub(super) state: Mutex<StateContent>,
     pub(super) files: Mutex<Files>,
     damage: Mutex<Option<Damage>>,
+    pub(super) bad_table: BadTable,
     pub(super) faults: Faults,
     pub(super) space: Space,
     pub(super) is_crowded: AtomicBool,
@@ -97,6 +99,7 @@ impl MemDisk {
             state: Mutex::default(),
             files: Mutex::default(),
             damage: Mutex::default(),
+            bad_table: BadTable::default(),
             faults: Faults::default(),
             space: Space::default(),
             is_crowded: AtomicBool::new(false),
@@ -120,6 +123,7 @@ impl MemDisk {
     /// # Errors
     /// `Locked` while it is open already.
     pub fn open_state(&self) -> Result<MemStateEngine> {
+        self.shared.bad_table.hold_compactions(self.damage().is_some());
         MemStateEngine::open(self.process())
     }
 
@@ -179,9 +183,10 @@ impl MemDisk {
         self.shared.faults.arm(point, nth, fault);
     }
 
-    /// Takes away every fault that has not struck.
+    /// Takes away every fault that has not struck, and a table's errors of IO. Damage stays.
     pub fn clear_faults(&self) {
         self.shared.faults.disarm();
+        self.shared.bad_table.end_io_errors();
     }
 
     /// Bounds the disk, its [reserve](Disk::reserve) included. What would take more fails with `DiskFull`; `u64::MAX`
@@ -214,6 +219,11 @@ impl MemDisk {
     /// is `Corruption` (D15). Returns false, and damages nothing, when nothing durable is in the log.
     pub fn damage_log(&self) -> bool {
         self.shared.log.lock().damage()
+    }
+
+    /// Makes the keys of a range unreadable in the state engine, also after a crash. `None` ends that.
+    pub fn set_bad_table(&self, bad: Option<(KeyRange, TableFault)>) {
+        self.shared.bad_table.set(bad);
     }
 
     /// What the log engine holds of every region, ordered by region. For those who watch from outside: no fault

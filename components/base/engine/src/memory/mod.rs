@@ -21,8 +21,9 @@
 //! the [`CrashPoint`] that is handed in, and a stall is a hook that the driver provides ([`Fault::Stall`]).
 //!
 //! Reading order: [`disk`], [`fault`], then `log_content`, `tail` and `log`, `tree`, `state_content` and `state`,
-//! `file`, `files` and [`folder`].
+//! `bad_table`, `file`, `files` and [`folder`].
 
+mod bad_table;
 pub mod disk;
 pub mod fault;
 mod file;
@@ -39,6 +40,7 @@ mod tree;
 #[cfg(test)]
 mod tests;
 
+pub use bad_table::TableFault;
 pub use disk::{CrashPoint, MemDisk, MemOptions};
 pub use fault::{Fault, FaultPoint};
 pub use folder::MemFolder;

@@ -67,6 +67,7 @@ impl StateRead for MemStateEngine {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>> {
         refuse_on_poller(family);
         self.process.reach(FaultPoint::StateRead)?;
+        self.process.shared.bad_table.read(family, key)?;
         Ok(self.lock(FaultPoint::StateRead)?.current.family(family).get(key).cloned())
     }
 
@@ -98,6 +99,7 @@ impl StateEngine for MemStateEngine {
 
     fn flush(&self) -> Result<()> {
         self.process.reach(FaultPoint::StateFlush)?;
+        self.process.shared.bad_table.flush()?;
         let mut content = self.lock(FaultPoint::StateFlush)?;
         let space = &self.process.shared.space;
         space.check(FaultPoint::StateFlush, content.unflushed_bytes())?;
@@ -181,6 +183,10 @@ impl StateEngine for MemStateEngine {
         Ok(self.lock(FaultPoint::StateRead)?.current.user_amount_in(range).keys)
     }
 
+    fn data_files(&self) -> Option<&dyn crate::DataFiles> {
+        Some(&self.process.shared.bad_table)
+    }
+
     /// All zero once the process has crashed.
     fn statistics(&self) -> StateStatistics {
         self.lock(FaultPoint::StateRead).map_or_else(|_| StateStatistics::default(), |content| content.statistics())
@@ -208,7 +214,7 @@ impl MemSnapshot {
         refuse_on_poller(family);
         self.process.reach(FaultPoint::StateRead)?;
         let tree = self.moment.family(family).clone();
-        Ok(Box::new(MemIterator { process: self.process, tree, range, at: None }))
+        Ok(Box::new(MemIterator { process: self.process, family, tree, range, at: None }))
     }
 }
 
@@ -216,6 +222,7 @@ impl StateRead for MemSnapshot {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>> {
         refuse_on_poller(family);
         self.process.reach(FaultPoint::StateRead)?;
+        self.process.shared.bad_table.read(family, key)?;
         Ok(self.moment.family(family).get(key).cloned())
     }
 
@@ -227,6 +234,7 @@ impl StateRead for MemSnapshot {
 /// A position in one column family of a moment.
 struct MemIterator {
     process: Process,
+    family: Family,
     tree: Tree,
     range: IterRange,
     at: Option<Arc<Node>>,
@@ -236,14 +244,19 @@ impl MemIterator {
     fn place_forward(&mut self, from: Bound<&[u8]>) -> Result<bool> {
         self.process.check(FaultPoint::StateRead)?;
         let found = self.tree.first_from(from).filter(|node| self.range.range.contains(&node.key));
-        self.at = found.cloned();
-        Ok(self.at.is_some())
+        self.stand_on(found.cloned())
     }
 
     fn place_backward(&mut self, to: Bound<&[u8]>) -> Result<bool> {
         self.process.check(FaultPoint::StateRead)?;
         let found = self.tree.last_to(to).filter(|node| self.range.range.contains(&node.key));
-        self.at = found.cloned();
+        self.stand_on(found.cloned())
+    }
+
+    fn stand_on(&mut self, node: Option<Arc<Node>>) -> Result<bool> {
+        self.at = None;
+        node.iter().try_for_each(|node| self.process.shared.bad_table.read(self.family, &node.key))?;
+        self.at = node;
         Ok(self.at.is_some())
     }
 

@@ -13,8 +13,8 @@ mod table;
 mod wal;
 
 use std::path::Path;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use engine::log::decode_membership_list;
@@ -35,6 +35,7 @@ use self::stage::Staged;
 use self::table::{RegionRecord, RegionTable};
 use self::wal::{Mark, ReachNotes};
 use crate::config::LogEngineConfig;
+use crate::data_files::RocksFiles;
 use crate::database::Database;
 use crate::error::Engine;
 use crate::gauges::{compaction_bytes, property};
@@ -56,7 +57,8 @@ const DEAD_SHARE: u64 = 4;
 
 /// Raft logs of all regions of a store, on RocksDB.
 pub struct RocksLogEngine {
-    db: Database,
+    db: Arc<Database>,
+    files: RocksFiles,
     config: LogEngineConfig,
     /// The options that the database was opened with; they hold its statistics.
     options: Options,
@@ -118,8 +120,10 @@ impl RocksLogEngine {
         let regions_in_use = RwLock::default();
         let poison = OnceLock::new();
         let is_low_on_space = AtomicBool::new(false);
+        let db = Arc::new(db.into());
         Ok(Self {
-            db: db.into(),
+            files: RocksFiles::new(&db, Engine::Log, config.holds_compactions, &logger),
+            db,
             config: config.clone(),
             options,
             synced,
@@ -328,7 +332,7 @@ impl LogEngine for RocksLogEngine {
 
     fn reclaim(&self) -> Result<()> {
         let dead = self.dead_bytes.load(Ordering::Relaxed);
-        if dead < LEAST_DEAD_BYTES || dead < self.statistics().disk_bytes / DEAD_SHARE {
+        if self.files.is_held() || dead < LEAST_DEAD_BYTES || dead < self.statistics().disk_bytes / DEAD_SHARE {
             return Ok(());
         }
         self.dead_bytes.fetch_sub(dead, Ordering::Relaxed);
@@ -343,6 +347,10 @@ impl LogEngine for RocksLogEngine {
         self.db
             .cf_handle(DEFAULT_COLUMN_FAMILY_NAME)
             .map_or(0, |family| compaction_bytes(&self.db, family, self.config.memtable_bytes))
+    }
+
+    fn data_files(&self) -> Option<&dyn engine::DataFiles> {
+        Some(&self.files)
     }
 
     fn statistics(&self) -> LogStatistics {

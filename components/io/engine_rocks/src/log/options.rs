@@ -37,6 +37,7 @@ pub(crate) fn entries(config: &LogEngineConfig) -> Options {
     let cache = Cache::new_lru_cache(config.block_cache_bytes as usize);
     let table: BlockBasedOptions = options::table(BLOCK_BYTES, &cache);
     let mut options = options::column_family(options::keyed_by_region(), config.memtable_bytes, &table);
+    options.set_disable_auto_compactions(config.holds_compactions);
     options.set_write_buffer_size(config.memtable_bytes.max(config.max_memtable_bytes) as usize);
     // What sinks below the second level was kept back for a member that is away; it compresses well.
     options.set_compression_per_level(&options::compression_per_level(Compression::Lz4));

@@ -68,7 +68,7 @@ pub(crate) fn for_each_block(path: &Path, mut take: impl FnMut(&[u8])) -> io::Re
 pub(crate) fn sound_record(block: &[u8], at: usize) -> Option<(Part, &[u8])> {
     let (part, body) = likely_record(block, at)?;
     let header = Header::at(block, at)?;
-    (header.checksum == masked(crc32c(&block[at + TYPE_AT..][..=body.len()]))).then_some((part, body))
+    (header.checksum == checksum(&block[at + TYPE_AT..][..=body.len()])).then_some((part, body))
 }
 
 /// The same, of which only the header was looked at.
@@ -146,6 +146,11 @@ impl Header {
 }
 
 const MASK: u32 = 0xa282_ead8;
+
+/// The checksum of some bytes, as RocksDB stores it.
+pub(crate) fn checksum(bytes: &[u8]) -> u32 {
+    masked(crc32c(bytes))
+}
 
 /// The checksum of data that itself holds checksums is kept in another form than they are.
 const fn masked(crc: u32) -> u32 {

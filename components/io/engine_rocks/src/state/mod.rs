@@ -43,6 +43,7 @@ use self::shape::Shapes;
 use self::snapshot::SharedSnapshot;
 use self::sst::RocksSstWriter;
 use crate::config::StateEngineConfig;
+use crate::data_files::RocksFiles;
 use crate::database::Database;
 use crate::error::Engine;
 use crate::gauges::{compaction_bytes, family_property, level_bytes, level0_files, property};
@@ -60,6 +61,7 @@ const FLUSHES: [Ticker; 4] = [
 /// The data of a store, on RocksDB.
 pub struct RocksStateEngine {
     db: Arc<Database>,
+    files: RocksFiles,
     /// The options that the database was opened with; they hold its statistics.
     options: Options,
     write_options: WriteOptions,
@@ -113,8 +115,10 @@ impl RocksStateEngine {
         let db = DB::open_cf_descriptors(&options, path, options::families(keys, format, config))
             .map_err(|error| Engine::State.open_error(path, error))?;
         fail_point!("state-opened");
+        let db = Arc::new(db.into());
         let engine = Self {
-            db: Arc::new(db.into()),
+            files: RocksFiles::new(&db, Engine::State, config.holds_compactions, &logger),
+            db,
             options,
             write_options: options::write(),
             flush_options: options::flush(),
@@ -155,8 +159,12 @@ impl RocksStateEngine {
         Manifest::check(Engine::State, path).map(drop)
     }
 
-    /// The files in level 0 of the column family that has most.
+    /// The files that wait for a compaction in level 0, in the column family that has most.
     fn level0_files(&self) -> u64 {
+        // A write or an ingest would wait in vain for compactions that are held (R2).
+        if self.files.is_held() {
+            return 0;
+        }
         self.families().map(|family| level0_files(&self.db, family)).max().unwrap_or(0)
     }
 
@@ -175,7 +183,8 @@ impl RocksStateEngine {
 }
 
 /// All column families. The last one exists only in the newest format.
-const FAMILIES: [Family; 5] = [Family::ALL[0], Family::ALL[1], Family::ALL[2], Family::ALL[3], Family::Expiry];
+pub(crate) const FAMILIES: [Family; 5] =
+    [Family::ALL[0], Family::ALL[1], Family::ALL[2], Family::ALL[3], Family::Expiry];
 
 /// Those of some column families that a database has.
 fn present<const N: usize>(db: &DB, families: [Family; N]) -> impl Iterator<Item = Family> {
@@ -276,7 +285,9 @@ impl StateEngine for RocksStateEngine {
     }
 
     fn compact(&self, range: &KeyRange) {
-        files::compact(&self.db, range);
+        if !self.files.is_held() {
+            files::compact(&self.db, range);
+        }
     }
 
     fn set_low_on_space(&self, is_short: bool) {
@@ -349,6 +360,10 @@ impl StateEngine for RocksStateEngine {
 
     fn approximate_deletions(&self, range: &KeyRange) -> Result<u64> {
         files::approximate_deletions(&self.db, &self.file_list, range)
+    }
+
+    fn data_files(&self) -> Option<&dyn engine::DataFiles> {
+        Some(&self.files)
     }
 
     fn statistics(&self) -> StateStatistics {

@@ -149,6 +149,7 @@ fn family(base: Options, config: &StateEngineConfig, cache: &Cache) -> Options {
     let bounded = options::with(base, &format!("memtable_max_range_deletions={MEMTABLE_RANGE_DELETIONS}"));
     let bounded = options::with(bounded, &format!("memtable_op_scan_flush_trigger={MEMTABLE_DEAD_ENTRIES}"));
     let mut options = options::column_family(bounded, config.memtable_bytes, &table);
+    options.set_disable_auto_compactions(config.holds_compactions);
     options.set_level_zero_slowdown_writes_trigger(pace::SLOWDOWN_FILES);
     options.set_level_zero_stop_writes_trigger(pace::STOP_FILES);
     options.add_compact_on_deletion_collector_factory(CROWDED_NEIGHBOURS, CROWDED_DELETIONS, 0.0);

@@ -210,6 +210,10 @@ impl StateEngine for WatchedState {
         self.inner.approximate_keys(range)
     }
 
+    fn data_files(&self) -> Option<&dyn engine::DataFiles> {
+        self.inner.data_files()
+    }
+
     fn statistics(&self) -> StateStatistics {
         self.inner.statistics()
     }
