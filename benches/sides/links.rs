@@ -159,6 +159,7 @@ fn message(content: Bytes) -> RegionMessage {
         range_changes: Default::default(),
         is_disk_full: false,
         is_disk_spent: false,
+        is_damaged: false,
         fortification: None,
     }
 }

@@ -329,6 +329,7 @@ fn damaged_raft_messages_harm_nobody() {
                 range_changes: Default::default(),
                 disk_full: false,
                 disk_spent: false,
+                damaged: false,
                 ended: Vec::new(),
             };
             // Also for a region that is not there, and without a sender.

@@ -67,6 +67,16 @@ pub enum StoreError {
 }
 
 impl StoreError {
+    /// The error of an engine behind this one.
+    pub const fn of_engine(&self) -> Option<&EngineError> {
+        match self {
+            Self::Engine(error) | Self::Region(RegionError::Engine(error)) | Self::Apply(ApplyError::Engine(error)) => {
+                Some(error)
+            }
+            _ => None,
+        }
+    }
+
     /// The error's stable code.
     pub const fn code(&self) -> ErrorCode {
         match self {

@@ -10,6 +10,7 @@
 //! - **The split checker** splits regions that are too large or too busy, if the store leads them. It also frees the
 //!   space of deleted data and log entries.
 //! - **Upkeep** watches the flush watermark, deletes unnecessary log entries (D3, D5), and watches the disk (D18).
+//! - **The scrubber** reads files again after a failed read, and all files once in a while (R2, R6).
 //! - **The lifecycle** does what no raft log can replay: it creates peers for messages, installs snapshots and removes
 //!   peers (D6, D7, D9, D10, D11). It also creates the first peers of the system region (C2).
 //! - **The snapshot worker** builds snapshots and hashes regions, apart from the pollers. In a store with threads it
@@ -30,6 +31,7 @@
 //! | `env` | `Env` | identity, engines, the store's state, interfaces to the outside | `Send`, `Answer` |
 //! | `regions` | `Regions` | the table of regions, their load, sums | `Members` |
 //! | `peer` | `Router` | mailboxes; a peer between two machines | `Apply` |
+//! | `repair` | `Repair` | keys that cannot be read; the scrub | |
 //! | `expiry` | `Expiry` | whether TTL is on; the time by several clocks | |
 //! | `liveness` | `Liveness` | ticks, liveness heartbeats, threads that hang | `Lease` |
 //! | `disk` | `DiskWatch`, `Watermark`, `Instances` | free space, flush watermark, instance ids | |
@@ -71,6 +73,7 @@ mod peer;
 mod pollers;
 pub mod reads;
 mod regions;
+mod repair;
 mod restart;
 mod snapshots;
 pub mod split;
@@ -95,5 +98,6 @@ pub use peer::RebuildResponder;
 pub use reads::query::{AnswerResponder, Found, MemoryBudget, Query, ReadAnswer, ReadRequest, ReadResponder, Scan};
 pub use regions::flow::{RegionFlow, RegionSize};
 pub use regions::{RegionProblem, Served};
+pub use repair::Soundness;
 pub use restart::survey::{self, Survey, survey};
 pub use types::{RecordChanges, Records};

@@ -167,7 +167,9 @@ impl Passes {
             Ok(Some(start)) => pass.rest = Some((header, KeyRange { start, ..rest })),
             Ok(None) => pass.is_at_end = true,
             Err(error) => {
-                self.report(&error);
+                if !self.reads.repair().mark_region(&view.descriptor, &error) {
+                    self.report(&error);
+                }
                 return self.end(&pass, false);
             }
         }

@@ -178,6 +178,7 @@ fn gc(region: &RegionDescriptor) -> RegionMessage {
         range_changes,
         is_disk_full,
         is_disk_spent: false,
+        is_damaged: false,
         fortification: None,
     }
 }

@@ -104,6 +104,7 @@ fn a_peer_that_cannot_be_is_not_made() {
             range_changes: Default::default(),
             is_disk_full: false,
             is_disk_spent: false,
+            is_damaged: false,
             fortification: None,
         });
         cluster.tick();

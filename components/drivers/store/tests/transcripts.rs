@@ -232,6 +232,7 @@ impl Story {
                     range_changes,
                     is_disk_full,
                     is_disk_spent: false,
+                    is_damaged: false,
                     fortification,
                 });
             }

@@ -172,6 +172,7 @@ mod tests {
             range_changes: Default::default(),
             is_disk_full: false,
             is_disk_spent: false,
+            is_damaged: false,
             fortification: None,
         }
     }

@@ -120,6 +120,7 @@ pub(crate) fn encode(message: &RegionMessage) -> wire::RegionMessage {
         range_changes: encode_range_changes(&message.range_changes),
         disk_full: message.is_disk_full,
         disk_spent: message.is_disk_spent,
+        damaged: message.is_damaged,
         word: message.fortification.map_or(0, PromiseNumber::get),
         ended: message.range_changes.ended().iter().map(encode_ended).collect(),
     }
@@ -246,6 +247,7 @@ pub(crate) fn decode(message: wire::RegionMessage, from: StoreId, to: StoreId) -
         range_changes,
         is_disk_full: message.disk_full,
         is_disk_spent: message.disk_spent,
+        is_damaged: message.damaged,
         fortification: PromiseNumber::new(message.word),
     })
 }
@@ -282,6 +284,7 @@ mod tests {
             range_changes: range_changes(8),
             is_disk_full: true,
             is_disk_spent: true,
+            is_damaged: true,
             fortification: None,
         }
     }

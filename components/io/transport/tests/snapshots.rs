@@ -425,6 +425,7 @@ fn transport_message(message: &region::RegionMessage) -> RegionMessage {
         range_changes: Default::default(),
         disk_full: false,
         disk_spent: false,
+        damaged: false,
         ended: Vec::new(),
     }
 }

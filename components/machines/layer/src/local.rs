@@ -48,6 +48,12 @@ pub trait Local: Send + Sync {
     /// cover before and after this call (V1).
     fn snapshot(&self) -> Option<Arc<dyn StateRead>>;
 
+    /// Tells the store that a read of such a snapshot has failed. True if a file is the cause: the store then gives
+    /// these keys to other leaders, so the request is worth another try (R1).
+    fn report_unreadable(&self, _keys: &KeyRange, _error: &engine::EngineError) -> bool {
+        false
+    }
+
     /// Has a read worker do a job, never within this call. The caller bounds the number of its jobs. A store that stops
     /// drops them.
     fn run(&self, is_long: bool, job: Box<dyn FnOnce() + Send>);

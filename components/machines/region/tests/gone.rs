@@ -39,6 +39,7 @@ fn from_leader(cluster: &Cluster, kind: MessageType, change: impl FnOnce(&mut Me
         range_changes: Default::default(),
         is_disk_full: false,
         is_disk_spent: false,
+        is_damaged: false,
         fortification: None,
     }
 }

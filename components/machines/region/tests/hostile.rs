@@ -39,6 +39,7 @@ fn message(from: u64, to: u64, kind: MessageType, change: impl FnOnce(&mut Messa
         range_changes: Default::default(),
         is_disk_full: false,
         is_disk_spent: false,
+        is_damaged: false,
         fortification: None,
     }
 }

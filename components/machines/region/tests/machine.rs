@@ -42,6 +42,7 @@ fn from_leader(to: u64, kind: MessageType, change: impl FnOnce(&mut Message)) ->
         range_changes: Default::default(),
         is_disk_full: false,
         is_disk_spent: false,
+        is_damaged: false,
         fortification: None,
     }))
 }

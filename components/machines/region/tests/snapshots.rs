@@ -146,6 +146,7 @@ fn one_that_is_too_old_for_its_member_gives_way() {
         range_changes: Default::default(),
         is_disk_full: false,
         is_disk_spent: false,
+        is_damaged: false,
         fortification: None,
     };
     // It says so whenever it hears of its leader.

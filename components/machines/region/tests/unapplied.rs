@@ -44,6 +44,7 @@ fn message(cluster: &Cluster, raft: Message, note: Option<Note>, changes: &[(u64
         range_changes: RangeChanges::checked(changes.collect(), Vec::new()).unwrap(),
         is_disk_full: false,
         is_disk_spent: false,
+        is_damaged: false,
         fortification: None,
     }))
 }

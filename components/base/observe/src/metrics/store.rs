@@ -247,6 +247,10 @@ metric_set! {
         pub size: ByLabel<StoreSize, IntGauge> = gauges("store_size_bytes", "Size of the store's disk.");
         pub disk_full: IntGauge = gauge("store_disk_full",
             "One while the disk is full, so that the store takes deletes and nothing that grows.");
+        pub damaged: IntGauge = gauge("store_damaged", "One while the store cannot read some of its files.");
+        pub scrubbed_bytes: IntCounter = counter("scrub_bytes_total", "Bytes of files that were read to find damage.");
+        pub scrub_age: IntGauge = gauge("scrub_age_seconds",
+            "Time since the scrub has ended a pass over all files, or since the store's start.");
         pub critical_errors: IntCounter = counter("critical_error_total", "Errors that stop the store.");
     } with {
         /// The raft pollers: regions per round, and those that wait for one.

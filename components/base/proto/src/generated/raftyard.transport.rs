@@ -194,6 +194,9 @@ pub struct RegionMessage {
     /// Beside disk_full: whether more than half of the disk's reserve is gone too.
     #[prost(bool, tag = "13")]
     pub disk_spent: bool,
+    /// Whether the sender cannot read all of its replica, so that it should not lead.
+    #[prost(bool, tag = "14")]
+    pub damaged: bool,
 }
 /// A region that has ended in its neighbour.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

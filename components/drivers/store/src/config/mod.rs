@@ -61,6 +61,8 @@ pub struct StoreConfig {
     pub snapshots: SnapshotConfig,
     /// When the store splits its regions by itself.
     pub split: SplitConfig,
+    /// In so much time the scrub reads all files once (R6). Zero for no regular scrub.
+    pub scrub_interval: Duration,
     /// How long a stopping store tries to hand its leaders over.
     pub stop_timeout: Duration,
     /// Has no meaning. Released programs may name the field.
@@ -91,6 +93,7 @@ impl Default for StoreConfig {
             fence_wait: Duration::from_millis(100),
             snapshots: SnapshotConfig::default(),
             split: SplitConfig::default(),
+            scrub_interval: Duration::from_secs(7 * 86_400),
             stop_timeout: Duration::from_secs(5),
             planted: (),
         }

@@ -13,6 +13,7 @@ use crate::lifecycle::LifecycleWorker;
 use crate::parts::StoreParts;
 use crate::peer::{RaftActor, RaftMessage};
 use crate::pollers::{ApplyPoller, LogWriter, RaftPoller, RoundWriter};
+use crate::repair::Scrubber;
 use crate::snapshots::SnapshotWorker;
 use crate::split::SplitChecker;
 use crate::upkeep::Upkeep;
@@ -30,6 +31,7 @@ impl Store {
             apply: ApplyPoller::all(&parts)?,
             writers,
             upkeep: Upkeep::new(&parts),
+            scrubber: Scrubber::new(&parts.repair),
             lifecycle: LifecycleWorker::new(&parts.lifecycle)?,
             snapshots: SnapshotWorker::new(&parts.snapshots),
             split_checker: SplitChecker::new(&parts),
@@ -50,6 +52,7 @@ pub struct Stepper {
     /// Empty where the raft pollers write the log.
     writers: Vec<RoundWriter>,
     upkeep: Upkeep,
+    scrubber: Scrubber,
     lifecycle: LifecycleWorker,
     snapshots: SnapshotWorker,
     split_checker: SplitChecker,
@@ -251,9 +254,12 @@ impl Stepper {
         took
     }
 
-    /// Checks the flush watermark, and deletes what it has passed.
+    /// Checks the flush watermark, and deletes what it has passed. Before that, scrubs the files that are due.
     pub fn run_upkeep(&mut self) {
-        self.parts.supervisor.guard(|| self.upkeep.run());
+        self.parts.supervisor.guard(|| {
+            self.scrubber.run();
+            self.upkeep.run()
+        });
     }
 
     /// Checks the regions that the store leads, and begins the splits that are due.

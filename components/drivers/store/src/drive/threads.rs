@@ -1,4 +1,4 @@
-//! Runs a store on threads: pollers, log writers, read workers, the ticker, upkeep and the split checker.
+//! Runs a store on threads: pollers, log writers, read workers, the ticker, upkeep, the scrubber and the split checker.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,6 +19,7 @@ use crate::lifecycle::LifecycleWorker;
 use crate::parts::{StoreParts, Supervisor};
 use crate::peer::{ApplyActor, RaftActor};
 use crate::pollers::{ApplyPoller, LogWriter, RaftPoller};
+use crate::repair::Scrubber;
 use crate::snapshots::SnapshotWorker;
 use crate::split::SplitChecker;
 use crate::upkeep::Upkeep;
@@ -107,6 +108,16 @@ impl Store {
             let supervisor = Arc::clone(&parts.supervisor);
             let state = Arc::clone(&parts.env.engines.state);
             move || supervisor.guard(|| upkeep.run()).unwrap_or_else(|| state.rest())
+        })?);
+        others.push(spawn_periodic(spawner, format!("scrub-{store}"), config.upkeep_interval, stopped.clone(), {
+            let mut scrubber = Scrubber::new(&parts.repair);
+            let supervisor = Arc::clone(&parts.supervisor);
+            move || {
+                supervisor.guard(|| {
+                    scrubber.run();
+                    Ok(())
+                });
+            }
         })?);
         others.push(spawn_periodic(spawner, format!("split-{store}"), config.split.check_interval, stopped, {
             let mut checker = SplitChecker::new(&parts);

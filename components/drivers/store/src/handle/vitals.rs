@@ -10,6 +10,7 @@ use types::{RegionId, StoreId};
 use super::StoreHandle;
 use crate::parts::StoreParts;
 use crate::regions::RegionProblem;
+use crate::repair::Soundness;
 
 /// The health of a store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -47,6 +48,17 @@ impl StoreHandle {
             hangs_for: liveness.hangs_for(),
             log_write: liveness.log_write_mean(),
         }
+    }
+
+    /// What the store knows of its own files (R1, R2, R6). Cheap while all of them can be read.
+    pub fn soundness(&self) -> Soundness {
+        self.parts.repair.soundness()
+    }
+
+    /// Has the store read all its files without the usual pauses, unless such a pass, or any pass that found nothing,
+    /// has begun within this time (R6).
+    pub fn scrub_within(&self, age: Duration) {
+        self.parts.repair.scrub_within(age);
     }
 
     /// Much garbage in blob files, and for how long its collection has made no progress (D20).

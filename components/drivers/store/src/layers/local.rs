@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
-use engine::StateRead;
+use engine::{EngineError, StateRead};
 use layer::{Cover, CoverChanges, Local, Tap};
 use types::{KeyRange, StoreId};
 
@@ -41,6 +41,10 @@ impl Local for LocalStore {
     fn snapshot(&self) -> Option<Arc<dyn StateRead>> {
         let layers = self.0.upgrade()?;
         layers.env.status.refusal().is_none().then(|| layers.env.engines.state.snapshot())
+    }
+
+    fn report_unreadable(&self, keys: &KeyRange, error: &EngineError) -> bool {
+        self.0.upgrade().is_some_and(|layers| layers.reads.repair().mark(Some(keys), error))
     }
 
     fn run(&self, is_long: bool, job: Box<dyn FnOnce() + Send>) {

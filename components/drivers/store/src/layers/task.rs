@@ -13,7 +13,6 @@ use layer::slow::{Phase, RESOLUTION, Slow, Trace};
 use layer::{Call, Caller, Mutation, ReadError, Step, Turn, Waker, WriteBatch};
 use observe::metrics::store::ProposalKind;
 use region::{GrantResponder, Input, Proposal, Read, Request, Tenure};
-use slog::error;
 use types::{Instant, KeyRange, RequestError, RequestHeader, WriteResponder, WriteResult, successor};
 
 pub(super) use self::replica::Replicas;
@@ -358,11 +357,12 @@ impl Holding {
                 self.release(layers).task.leave_to_leader(layers);
             }
             Err(error) => {
-                if let ReadError::Engine(error) = &error {
-                    error!(layers.env.logger, "the state engine cannot be read";
-                        "region_id" => tenure.region().id.0, "code" => error.code().0, "error" => %error);
-                }
-                self.release(layers).task.finish(layers, Err(error.into()));
+                let task = self.release(layers).task;
+                layers.reads.repair().refuse(task.header.region_id, error, move |error| {
+                    if let Some(layers) = task.layers.upgrade() {
+                        task.finish(&layers, Err(error));
+                    }
+                });
             }
         }
     }

@@ -98,6 +98,7 @@ impl Lifecycle {
             range_changes,
             is_disk_full: false,
             is_disk_spent: false,
+            is_damaged: false,
             fortification: None,
             ..message.clone()
         })

@@ -19,6 +19,7 @@ use crate::passes::Passes;
 use crate::peer::Router;
 use crate::reads::Reads;
 use crate::regions::Regions;
+use crate::repair::Repair;
 use crate::snapshots::Snapshots;
 
 pub(crate) use self::supervisor::Supervisor;
@@ -30,6 +31,7 @@ pub(crate) struct StoreParts {
     pub(crate) env: Arc<Env>,
     pub(crate) regions: Arc<Regions>,
     pub(crate) router: Arc<Router>,
+    pub(crate) repair: Arc<Repair>,
     pub(crate) expiry: Arc<Expiry>,
     pub(crate) liveness: Arc<Liveness>,
     pub(crate) disk: Arc<DiskWatch>,
@@ -50,13 +52,14 @@ impl StoreParts {
         let env = Arc::new(env);
         let regions = Arc::new(Regions::new(&env));
         let router = Arc::new(Router::new(&env, &regions));
+        let repair = Arc::new(Repair::new(&env, &regions, &router));
         let expiry = Arc::new(Expiry::new(&env, &regions)?);
         let liveness = Arc::new(Liveness::new(&env, &regions, &router, &expiry));
         let disk = Arc::new(DiskWatch::new(&env, &liveness));
         let watermark = Arc::new(Watermark::new(env.config.max_deferred_deletions));
         let instances = Arc::new(Instances::new(env.engines.log.instances()?));
-        let snapshots = Arc::new(Snapshots::new(&env, &router, &expiry, &disk, next_snapshot));
-        let reads = Arc::new(Reads::new(&env, &regions, &router, &expiry, &watermark));
+        let snapshots = Arc::new(Snapshots::new(&env, &router, &repair, &expiry, &disk, next_snapshot));
+        let reads = Arc::new(Reads::new(&env, &regions, &router, &repair, &expiry, &watermark));
         let passes = Passes::new(&env, &regions, &router, &expiry, &reads);
         let layers = Layers::new(&env, &regions, &router, &reads);
         let notices = Notices::new(&env, &regions, &liveness, &reads);
@@ -66,6 +69,7 @@ impl StoreParts {
             env,
             regions,
             router,
+            repair,
             expiry,
             liveness,
             disk,

@@ -28,6 +28,10 @@ impl Supervisor {
     pub(crate) fn fail(&self, error: StoreError) {
         let env = &self.env;
         if env.status.fail() {
+            // Before the observer, which ends the process: the next start must run no compaction (R2).
+            if let Some(error) = error.of_engine().filter(|error| error.is_damaged_file()) {
+                self.reads.repair().record(error.cause());
+            }
             // Before the queues stop: the operations that end by the stop give this reason.
             env.observer.store_failed(&error);
             crit!(env.logger, "the store cannot go on and stops";

@@ -188,7 +188,8 @@ impl Rest {
             Completion::LogRead { .. }
             | Completion::SnapshotBuilt { .. }
             | Completion::SnapshotSent { .. }
-            | Completion::HashComputed { .. } => {}
+            | Completion::HashComputed { .. }
+            | Completion::HashFailed { .. } => {}
         }
     }
 

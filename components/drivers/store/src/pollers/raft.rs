@@ -22,6 +22,7 @@ use crate::parts::{StoreParts, Supervisor};
 use crate::peer::{Ending, Next, RaftActor, RaftMessage, Router};
 use crate::reads::Reads;
 use crate::regions::Regions;
+use crate::repair::Repair;
 use crate::snapshots::Snapshots;
 
 /// A round may be once more as large for each such time that the last write took (P12). The steps of a usual round take
@@ -35,6 +36,7 @@ pub(crate) struct RaftPoller {
     env: Arc<Env>,
     regions: Arc<Regions>,
     router: Arc<Router>,
+    repair: Arc<Repair>,
     liveness: Arc<Liveness>,
     disk: Arc<DiskWatch>,
     watermark: Arc<Watermark>,
@@ -69,6 +71,7 @@ impl RaftPoller {
             env,
             regions,
             router,
+            repair,
             liveness,
             disk,
             watermark,
@@ -84,6 +87,7 @@ impl RaftPoller {
             env,
             regions,
             router,
+            repair,
             liveness,
             disk,
             watermark,
@@ -119,6 +123,12 @@ impl RaftPoller {
         let usage = self.disk.usage();
         if actor.running().is_some_and(|region| region.disk_usage() != usage) {
             self.take(actor, Input::Store(StoreInput::DiskUsage(usage)))?;
+        }
+        if let Some(region) = actor.running()
+            && let is_damaged = self.repair.covers(region.descriptor())
+            && is_damaged != region.is_damaged()
+        {
+            self.take(actor, Input::Store(StoreInput::Damaged(is_damaged)))?;
         }
         let bytes = self.disk.free();
         if actor.running().is_some_and(|region| region.free_disk() != bytes) {

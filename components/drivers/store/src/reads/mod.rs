@@ -61,6 +61,7 @@ use crate::error::StoreError;
 use crate::expiry::Expiry;
 use crate::peer::Router;
 use crate::regions::Regions;
+use crate::repair::Repair;
 
 pub use self::checksum::Checksum;
 pub use self::fast::{FastRead, UncheckedRead};
@@ -100,6 +101,7 @@ pub(crate) struct Reads {
     env: Arc<Env>,
     regions: Arc<Regions>,
     router: Arc<Router>,
+    repair: Arc<Repair>,
     expiry: Arc<Expiry>,
     watermark: Arc<Watermark>,
     /// A read in a mailbox holds the queues alone, so it does not keep the store open.
@@ -113,6 +115,7 @@ impl Reads {
         env: &Arc<Env>,
         regions: &Arc<Regions>,
         router: &Arc<Router>,
+        repair: &Arc<Repair>,
         expiry: &Arc<Expiry>,
         watermark: &Arc<Watermark>,
     ) -> Self {
@@ -130,12 +133,18 @@ impl Reads {
             env,
             regions,
             router,
+            repair: Arc::clone(repair),
             expiry: Arc::clone(expiry),
             watermark: Arc::clone(watermark),
             queues: Arc::new(Queues { quick, long, meter }),
             detours: Detours::default(),
             exports: Exports::default(),
         }
+    }
+
+    /// Where failed reads are reported.
+    pub(crate) fn repair(&self) -> &Repair {
+        &self.repair
     }
 
     /// See [`StoreHandle::query`](crate::StoreHandle::query).
@@ -259,6 +268,8 @@ impl Reads {
         let ReadLog { region, peer, generation, term, low, high, max_bytes } = read;
         let read = || self.env.engines.log.entries(region, peer, low, high, max_bytes);
         let entries = if has_time { read() } else { Ok(Vec::new()) };
+        // Only another member needs these entries, and another leader can send them (R1).
+        let entries = entries.or_else(|error| if self.repair.mark(None, &error) { Ok(Vec::new()) } else { Err(error) });
         self.router.complete(region, generation, Completion::LogRead { term, low, entries });
     }
 }

@@ -8,6 +8,7 @@ use types::{Records, RegionId, RequestError, RequestHeader, Responder, Term};
 
 use super::{Quick, Reads, read_leases};
 use crate::env::Env;
+use crate::repair::Repair;
 
 impl Reads {
     /// See [`StoreHandle::confirm_leader`](crate::StoreHandle::confirm_leader).
@@ -31,12 +32,12 @@ impl Reads {
     ) {
         // A read that waits must not keep the store open.
         let queues = Arc::clone(&self.queues);
-        let env = Arc::downgrade(&self.env);
+        let (env, repair) = (Arc::downgrade(&self.env), Arc::downgrade(&self.repair));
         self.ask_for_tenure(header, move |tenure| match tenure {
             // On a worker, because a poller reads no data (V5).
             Ok(tenure) => queues.quick.force_push(Quick::Layer(Box::new(move || {
-                if let Some(env) = env.upgrade() {
-                    responder.respond(read(&env, &tenure));
+                if let Some((env, repair)) = env.upgrade().zip(repair.upgrade()) {
+                    responder.respond(read(&env, &repair, &tenure));
                 }
             }))),
             Err(error) => responder.respond(Err(error)),
@@ -53,9 +54,9 @@ impl Reads {
     }
 }
 
-fn read(env: &Env, tenure: &Tenure) -> Result<(Term, Records), RequestError> {
+fn read(env: &Env, repair: &Repair, tenure: &Tenure) -> Result<(Term, Records), RequestError> {
     let region = tenure.descriptor().id;
-    let records = meta::read_records(&*env.engines.state, region);
+    let records = meta::read_records(&*env.engines.state, region).inspect_err(|error| _ = repair.mark(None, error));
     // After the read: a snapshot or a removal may have replaced the records meanwhile (V1).
     if tenure.has_ended() {
         return Err(RequestError::NotLeader { region, leader: None });

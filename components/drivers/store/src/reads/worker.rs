@@ -12,7 +12,6 @@ use proto::backup::Page;
 use region::{GrantResponder, Input, Read, ReadGrant, Request};
 use runtime::clock::Clock;
 use runtime::jobs::PushError;
-use slog::error;
 use types::{
     Instant, KeyRange, RegionDescriptor, RequestError, RequestHeader, Responder, Ttl, WriteResult, planted, successor,
 };
@@ -157,11 +156,8 @@ impl PendingRead {
     }
 
     fn fail(self, reads: &Reads, error: ReadError) {
-        if let ReadError::Engine(error) = &error {
-            error!(reads.env.logger, "the state engine cannot be read";
-                "region_id" => self.header.region_id.0, "code" => error.code().0, "error" => %error);
-        }
-        self.refuse(reads.meter(), error.into());
+        let queues = Arc::clone(&reads.queues);
+        reads.repair.refuse(self.header.region_id, error, move |error| self.refuse(&queues.meter, error));
     }
 
     /// The time at which the read must meet no due key, if its region may have one. A repeated read keeps its time:

@@ -25,6 +25,7 @@ use crate::disk::DiskWatch;
 use crate::env::Env;
 use crate::expiry::Expiry;
 use crate::peer::Router;
+use crate::repair::Repair;
 
 pub(crate) use self::worker::SnapshotWorker;
 
@@ -38,6 +39,7 @@ pub(crate) struct HashJob {
 pub(crate) struct Snapshots {
     env: Arc<Env>,
     router: Arc<Router>,
+    repair: Arc<Repair>,
     expiry: Arc<Expiry>,
     disk: Arc<DiskWatch>,
     transfers: Transfers,
@@ -54,6 +56,7 @@ impl Snapshots {
     pub(crate) fn new(
         env: &Arc<Env>,
         router: &Arc<Router>,
+        repair: &Arc<Repair>,
         expiry: &Arc<Expiry>,
         disk: &Arc<DiskWatch>,
         next: u64,
@@ -68,6 +71,7 @@ impl Snapshots {
         Self {
             env: Arc::clone(env),
             router: Arc::clone(router),
+            repair: Arc::clone(repair),
             expiry: Arc::clone(expiry),
             disk: Arc::clone(disk),
             transfers,

@@ -6,10 +6,11 @@ use apply::hash_region;
 use crossbeam_channel::Receiver;
 use region::{BuildSnapshot, BuiltSnapshot, Completion};
 use slog::{info, warn};
-use snapshot::{BuildStep, Builder, Direction, SnapshotSource, Transfer};
+use snapshot::{BuildError, BuildStep, Builder, Direction, SnapshotSource, SourceError, Transfer};
 
 use super::{HashJob, Snapshots};
 use crate::error::StoreError;
+use crate::repair::keys_of;
 
 /// Why a store builds no snapshot although it leads the region.
 const NO_SPACE: &str = "this store's disk has no space for it";
@@ -100,7 +101,12 @@ impl SnapshotWorker {
                 SnapshotSource { needs_expiry: snapshots.expiry.switch.is_on(), ..source }
             }
             Ok(_) => return self.give_up(&request, &"not enough is applied yet"),
-            Err(error) => return self.give_up(&request, &error),
+            Err(error) => {
+                if let SourceError::Engine(error) = &error {
+                    snapshots.repair.mark(None, error);
+                }
+                return self.give_up(&request, &error);
+            }
         };
         // The records of the system region need no file on this disk (C1).
         if !request.must_be_tiny && !source.region.is_system() {
@@ -145,7 +151,12 @@ impl SnapshotWorker {
                     self.tell(&request, Some(source));
                 }
             }
-            Err(error) => self.give_up(&building.request, &error),
+            Err(error) => {
+                if let BuildError::Engine(error) = &error {
+                    self.snapshots.repair.mark_region(&building.source.descriptor, error);
+                }
+                self.give_up(&building.request, &error);
+            }
         }
     }
 
@@ -166,8 +177,10 @@ impl SnapshotWorker {
     /// Hashes a region, and tells its machine.
     pub(crate) fn hash(&self, job: HashJob) -> Result<(), StoreError> {
         let HashJob { generation, task } = job;
-        let computed = Completion::HashComputed { index: task.index, hash: hash_region(&task)? };
-        self.snapshots.router.complete(task.descriptor.id, generation, computed);
+        let index = task.index;
+        let hash = self.snapshots.repair.bear(keys_of(&task.descriptor), hash_region(&task))?;
+        let completion = hash.map_or(Completion::HashFailed { index }, |hash| Completion::HashComputed { index, hash });
+        self.snapshots.router.complete(task.descriptor.id, generation, completion);
         Ok(())
     }
 }

@@ -24,6 +24,7 @@ use crate::parts::StoreParts;
 use crate::peer::Router;
 use crate::regions::Regions;
 use crate::regions::flow::{Counters, Reader, RegionFlow, RegionSize};
+use crate::repair::Repair;
 
 /// Passes after which a region is measured again while its size may still change.
 pub(super) const PASSES_BETWEEN_CHECKS: u64 = 60;
@@ -76,6 +77,7 @@ pub(crate) struct SplitChecker {
     env: Arc<Env>,
     regions: Arc<Regions>,
     router: Arc<Router>,
+    repair: Arc<Repair>,
     watches: BTreeMap<RegionId, Watch>,
     /// Where the next pass begins: behind the last region that was measured, so that each gets its turn.
     cursor: RegionId,
@@ -90,15 +92,16 @@ pub(crate) struct SplitChecker {
 
 impl SplitChecker {
     pub(crate) fn new(parts: &Arc<StoreParts>) -> Self {
-        let StoreParts { env, regions, router, disk, .. } = StoreParts::clone(parts);
+        let StoreParts { env, regions, router, repair, disk, .. } = StoreParts::clone(parts);
         let store = StoreHandle::new(Arc::clone(parts));
         Self {
             quiet: QuietRegions::new(store.clone(), &env, &regions),
-            reclaimer: Reclaimer::new(&env, &regions, disk),
+            reclaimer: Reclaimer::new(&env, &regions, &repair, disk),
             store,
             env,
             regions,
             router,
+            repair,
             watches: BTreeMap::new(),
             cursor: RegionId::default(),
             pass: 0,
@@ -130,7 +133,8 @@ impl SplitChecker {
             }
             match self.regions.table().get(region) {
                 Some(view) if view.role == Role::Leader && !view.descriptor.is_system() => {
-                    self.check(&view.descriptor, now, &mut budget)?;
+                    let checked = self.check(&view.descriptor, now, &mut budget);
+                    self.repair.bear(Some(&view.descriptor.range), checked)?;
                     self.plan(region, now);
                 }
                 Some(_) => _ = self.watches.remove(&region),
@@ -151,7 +155,8 @@ impl SplitChecker {
                 counters.announce();
             }
         }
-        self.quiet.run(now)
+        self.repair.bear(None, self.quiet.run(now))?;
+        Ok(())
     }
 
     /// Plans the next pass that comes to a region without traffic.
@@ -167,7 +172,7 @@ impl SplitChecker {
         self.due.extend(watch.due.map(|pass| (pass, region)));
     }
 
-    fn check(&mut self, region: &RegionDescriptor, now: Instant, budget: &mut Budget) -> Result<(), StoreError> {
+    fn check(&mut self, region: &RegionDescriptor, now: Instant, budget: &mut Budget) -> engine::Result<()> {
         let counters = self.regions.flows().open(region.id);
         let config = &self.env.config.split;
         let flow = counters.flow();
@@ -279,7 +284,7 @@ fn warn_of_outgrown(store: &StoreHandle, logger: &Logger, region: RegionId, key:
     }
 }
 
-pub(super) fn measure(env: &Env, region: &RegionDescriptor) -> Result<RegionSize, StoreError> {
+pub(super) fn measure(env: &Env, region: &RegionDescriptor) -> engine::Result<RegionSize> {
     let state = &env.engines.state;
     let size =
         RegionSize { bytes: state.approximate_bytes(&region.range)?, keys: state.approximate_keys(&region.range)? };

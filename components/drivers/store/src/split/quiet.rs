@@ -14,7 +14,6 @@ use types::{Instant, RegionId, RequestError, Responder};
 
 use super::checker::measure;
 use crate::env::{Env, RegionView};
-use crate::error::StoreError;
 use crate::handle::StoreHandle;
 use crate::regions::Regions;
 
@@ -46,7 +45,7 @@ impl QuietRegions {
     ///
     /// # Errors
     /// The state engine's.
-    pub(super) fn run(&mut self, now: Instant) -> Result<(), StoreError> {
+    pub(super) fn run(&mut self, now: Instant) -> engine::Result<()> {
         let wait = self.env.config.split.merge_quiet_after;
         if wait.is_zero() {
             return Ok(());
@@ -91,7 +90,7 @@ impl QuietRegions {
 }
 
 /// Whether both regions together have less than half of what is split.
-fn is_small(env: &Env, left: &RegionView, right: &RegionView) -> Result<bool, StoreError> {
+fn is_small(env: &Env, left: &RegionView, right: &RegionView) -> engine::Result<bool> {
     let left = measure(env, &left.descriptor)?;
     let right = measure(env, &right.descriptor)?;
     let config = &env.config.split;

@@ -20,6 +20,7 @@ use crate::env::Env;
 use crate::error::StoreError;
 use crate::regions::Regions;
 use crate::regions::flow::{Counters, Deletes, RegionFlow, RegionSize};
+use crate::repair::Repair;
 
 /// Most regions that one pass measures, and most that it asks about after a start.
 const MAX_CHECKS: usize = 256;
@@ -57,6 +58,7 @@ struct Plan {
 pub(super) struct Reclaimer {
     env: Arc<Env>,
     regions: Arc<Regions>,
+    repair: Arc<Repair>,
     disk: Arc<DiskWatch>,
     plans: BTreeMap<RegionId, Plan>,
     due: BTreeSet<(u64, RegionId)>,
@@ -68,11 +70,11 @@ pub(super) struct Reclaimer {
 }
 
 impl Reclaimer {
-    pub(super) fn new(env: &Arc<Env>, regions: &Arc<Regions>, disk: Arc<DiskWatch>) -> Self {
+    pub(super) fn new(env: &Arc<Env>, regions: &Arc<Regions>, repair: &Arc<Repair>, disk: Arc<DiskWatch>) -> Self {
         let env = Arc::clone(env);
         let regions = Arc::clone(regions);
         let (plans, due, cursor, logged) = Default::default();
-        Self { env, regions, disk, plans, due, unasked: None, cursor, logged }
+        Self { env, regions, repair: Arc::clone(repair), disk, plans, due, unasked: None, cursor, logged }
     }
 
     /// One pass, after traffic in the regions of `news`. Returns the regions that it has compacted.
@@ -85,7 +87,7 @@ impl Reclaimer {
         self.reclaim_log(now)?;
         let state = &*self.env.engines.state;
         if state.has_blobs() {
-            compact_cleared(state, |bytes| self.disk.fits_temporary_file(bytes))?;
+            self.repair.bear(None, compact_cleared(state, |bytes| self.disk.fits_temporary_file(bytes)))?;
         }
         self.find_earlier_deletes(pass)?;
         news.iter().for_each(|region| self.note_traffic(*region, pass));
@@ -154,13 +156,9 @@ impl Reclaimer {
             }
             let plan = self.take(region).expect("each planned check has its plan");
             let range = &plan.range;
-            let size = RegionSize { bytes: state.approximate_bytes(range)?, keys: state.approximate_keys(range)? };
-            let has_blobs = state.statistics().blob_bytes > 0;
-            let is_due =
-                is_worth_compacting(size, has_blobs) && is_hollow(&*state, &plan, size, has_blobs, &mut bytes)?;
-            if !is_due {
+            let Some(size) = self.repair.bear(Some(range), size_if_due(&*state, &plan, &mut bytes))?.flatten() else {
                 continue;
-            }
+            };
             if self.disk.fits_temporary_file(size.bytes) {
                 // First, so that a delete which comes meanwhile counts for the next time.
                 plan.counters.forget_deleted();
@@ -189,7 +187,7 @@ impl Reclaimer {
 
 /// Compacts the ranges that the lifecycle has cleared. RocksDB weighs a range tombstone by the pointers that it hides,
 /// and not by their blobs. A range waits while its compaction does not fit the disk.
-fn compact_cleared(state: &dyn StateEngine, fits: impl Fn(u64) -> bool) -> Result<(), StoreError> {
+fn compact_cleared(state: &dyn StateEngine, fits: impl Fn(u64) -> bool) -> engine::Result<()> {
     let mut bytes = 0;
     for cleared in meta::read_cleared(state)?.into_iter().take(MAX_CHECKS) {
         if bytes >= BYTES_PER_PASS {
@@ -209,6 +207,14 @@ fn compact_cleared(state: &dyn StateEngine, fits: impl Fn(u64) -> bool) -> Resul
     Ok(())
 }
 
+/// The size of a region that is worth its compaction. Adds the bytes that it reads to `read_bytes`.
+fn size_if_due(state: &dyn StateEngine, plan: &Plan, read_bytes: &mut u64) -> engine::Result<Option<RegionSize>> {
+    let size = RegionSize { bytes: state.approximate_bytes(&plan.range)?, keys: state.approximate_keys(&plan.range)? };
+    let has_blobs = state.statistics().blob_bytes > 0;
+    let is_due = is_worth_compacting(size, has_blobs) && is_hollow(state, plan, size, has_blobs, read_bytes)?;
+    Ok(is_due.then_some(size))
+}
+
 /// A size leaves deleted blobs out, so a region that looks small may hide many bytes of them (D20).
 fn is_worth_compacting(size: RegionSize, has_blobs: bool) -> bool {
     HOLLOW_BYTES.contains(&size.bytes) || has_blobs && size.bytes < *HOLLOW_BYTES.start()
@@ -222,13 +228,13 @@ fn is_hollow(
     size: RegionSize,
     has_blobs: bool,
     read_bytes: &mut u64,
-) -> Result<bool, StoreError> {
+) -> engine::Result<bool> {
     let Plan { range, counters, .. } = plan;
     if size.keys < counters.deleted_keys.get().saturating_mul(LIVING_PER_DELETED) {
         return Ok(true);
     }
     // The estimate may be far too high: a file that spans several regions gives most of its keys to the largest one.
-    let mut has_lost_a_third = |deletes: &Deletes, families: &[ColumnFamily]| -> Result<bool, StoreError> {
+    let mut has_lost_a_third = |deletes: &Deletes, families: &[ColumnFamily]| -> engine::Result<bool> {
         if !deletes.is_worth_counting() {
             return Ok(false);
         }
@@ -256,7 +262,7 @@ fn has_keys(
     range: &KeyRange,
     count: u64,
     read_bytes: &mut u64,
-) -> Result<bool, StoreError> {
+) -> engine::Result<bool> {
     let mut missing = count;
     for &family in families {
         let keys = IterRange { skip_blobs: true, skip_cache: true, ..IterRange::new(range.clone()) };

@@ -95,6 +95,8 @@ settings! {
     max_unflushed_log_bytes: u64 => max_unflushed_log_bytes;
     /// Age of what is not flushed at which a flush is forced.
     max_unflushed_age_ms: u64 => max_unflushed_age;
+    /// In so much time the scrub reads all files once; zero for never.
+    scrub_interval_ms: u64 => scrub_interval;
     /// How long a stopping store tries to hand its leaders over.
     stop_timeout_ms: u64 => stop_timeout;
     /// How often the regions that the store leads are checked for splits.

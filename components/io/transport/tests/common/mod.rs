@@ -255,6 +255,7 @@ pub fn message(from: u64, to: u64, number: u64) -> RegionMessage {
         range_changes: Default::default(),
         is_disk_full: false,
         is_disk_spent: false,
+        is_damaged: false,
         fortification: None,
     }
 }
@@ -275,6 +276,7 @@ pub fn travelling(from: u64, to: u64, number: u64) -> proto::transport::RegionMe
         range_changes: Default::default(),
         disk_full: false,
         disk_spent: false,
+        damaged: false,
         ended: Vec::new(),
     }
 }

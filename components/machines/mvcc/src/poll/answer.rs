@@ -19,12 +19,7 @@ use crate::state::Mvcc;
 use crate::versions::Versions;
 use crate::{key, whole_store};
 
-pub(super) fn read(
-    mvcc: &Mvcc,
-    round: &Round,
-    resolved: Resolved,
-    room: Room,
-) -> Result<Box<PollResponse>, RequestError> {
+pub(super) fn read(mvcc: &Mvcc, round: &Round, resolved: Resolved, room: Room) -> Result<Box<PollResponse>, ReadError> {
     // After the snapshot: a sweep that the snapshot shows lies at or below the safe point that the store knows now
     // (T18, W14).
     let is_kept = history::encloses(&round.request.start_key, &round.request.end_key);

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::channel::oneshot;
-use layer::Room;
+use layer::{Local, Room};
 use proto::txn::{PollRequest, PollResponse};
 use types::{Instant, KeyRange, RequestError, Timestamp};
 
@@ -114,18 +114,19 @@ impl Mvcc {
     pub fn poll(&self, mut poll: Box<Poll>, closed: Timestamp, may_wait: bool) -> oneshot::Receiver<Polled> {
         let (sender, receiver) = oneshot::channel();
         let mvcc = self.clone();
-        drop(self.journal().run(false, move |_, store| {
+        drop(self.journal().run(false, move |journal, store| {
             let polled = match poll.round.resolve(&mvcc, store, closed, may_wait) {
                 Resolution::NeedsSafePoints => Polled::NeedsSafePoints(poll),
                 Resolution::Held(changes) => Polled::Held(poll, changes),
                 Resolution::Refused(error) => Polled::Answer(Err(error)),
                 Resolution::Resolved(resolved) => {
                     let is_long = resolved.versions.len() > QUICK_VERSIONS;
-                    let read = move || {
+                    let read = move |store: &dyn Local| {
                         let Poll { round, room } = *poll;
-                        drop(sender.send(Polled::Answer(answer::read(&mvcc, &round, *resolved, room))));
+                        let answer = answer::read(&mvcc, &round, *resolved, room);
+                        drop(sender.send(Polled::Answer(answer.map_err(|error| round.refusal(store, error)))));
                     };
-                    return if is_long { store.run(true, Box::new(read)) } else { read() };
+                    return if is_long { drop(journal.run(true, |_, store| read(&**store))) } else { read(&**store) };
                 }
             };
             drop(sender.send(polled));

@@ -100,7 +100,17 @@ impl Round {
         let resolved = mvcc
             .journal()
             .visit(store, &rows, self.visit, |active| self.steps(mvcc, &**store, active, closed, may_wait));
-        resolved.unwrap_or_else(|error| Resolution::Refused(error.into()))
+        resolved.unwrap_or_else(|error| Resolution::Refused(self.refusal(&**store, error)))
+    }
+
+    /// A watch outlasts a damaged file, because other stores take its rows over (R1).
+    pub(super) fn refusal(&self, store: &dyn Local, error: ReadError) -> RequestError {
+        match error {
+            ReadError::Engine(error) if store.report_unreadable(&self.rows, &error) => RequestError::ServerIsBusy {
+                reason: "the store cannot read the watched keys: see `raftyard ctl health`",
+            },
+            other => other.into(),
+        }
     }
 
     fn steps(

@@ -89,14 +89,19 @@ impl Consistency {
         effects.push(Effect::Consistency(ConsistencyEffect::Hash(core.generation(), task)));
     }
 
-    /// This replica's hash has arrived. Returns whether it belongs to the open comparison.
-    pub(crate) fn note_own_hash(&mut self, core: &Core, index: LogIndex, hash: u64, effects: &mut Vec<Effect>) -> bool {
+    /// The worker has ended a task, with a hash or without one.
+    pub(crate) fn end_task(&mut self, core: &Core, index: LogIndex, effects: &mut Vec<Effect>) {
         if self.hashing == Some(index) {
             self.hashing = None;
             if let Some(task) = self.next_task.take() {
                 self.hash(core, task, effects);
             }
         }
+    }
+
+    /// This replica's hash has arrived. Returns whether it belongs to the open comparison.
+    pub(crate) fn note_own_hash(&mut self, core: &Core, index: LogIndex, hash: u64, effects: &mut Vec<Effect>) -> bool {
+        self.end_task(core, index, effects);
         let Some((_, descriptor)) = self.open.as_ref().filter(|(open, _)| *open == index) else { return false };
         self.newest = Some((index, hash, Arc::clone(descriptor)));
         self.ours = Some(hash);

@@ -57,6 +57,11 @@ pub enum Completion {
         /// The hash.
         hash: u64,
     },
+    /// The other result of that effect: the data cannot be read (R1).
+    HashFailed {
+        /// The index of the state.
+        index: LogIndex,
+    },
 }
 
 /// A fact about the store's disk or network.
@@ -64,6 +69,8 @@ pub enum Completion {
 pub enum StoreInput {
     /// The level of the store's disk usage has changed (D18). A machine begins with [`DiskUsage::Ample`].
     DiskUsage(DiskUsage),
+    /// Whether the store cannot read all of this replica (R1). A machine begins whole.
+    Damaged(bool),
     /// The approximate free space on the store's disk.
     FreeDisk {
         /// A large number if the free space is unknown.

@@ -81,6 +81,7 @@ impl RegionMessage {
             range_changes: RangeChanges::default(),
             is_disk_full: false,
             is_disk_spent: false,
+            is_damaged: false,
             fortification,
         })
     }
@@ -99,6 +100,7 @@ fn kind_of(message: &RegionMessage) -> Option<u64> {
         range_changes,
         is_disk_full: false,
         is_disk_spent: false,
+        is_damaged: false,
         fortification,
     } = message
     else {
@@ -217,7 +219,7 @@ mod tests {
             message.raft.entries.push(Entry { term, index, ..Entry::default() });
             message.raft.entries.last_mut().unwrap()
         }
-        let changes: [fn(&mut RegionMessage); 28] = [
+        let changes: [fn(&mut RegionMessage); 29] = [
             |message| message.from.role = PeerRole::Learner,
             |message| message.to.role = PeerRole::IncomingVoter,
             |message| message.note = Some(Note::WhoAreMembers),
@@ -225,6 +227,7 @@ mod tests {
             |message| message.range_changes = RangeChanges::checked(vec![(LogIndex(7), Term(6))], vec![]).unwrap(),
             |message| message.is_disk_full = true,
             |message| message.is_disk_spent = true,
+            |message| message.is_damaged = true,
             |message| message.fortification = PromiseNumber::new(u64::MAX),
             |message| message.raft.msg_type = MessageType::MsgHeartbeat,
             |message| message.raft.from += 1,

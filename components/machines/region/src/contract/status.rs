@@ -39,6 +39,8 @@ pub struct RegionStatus {
     pub fenced: bool,
     /// Whether the peer's data differ from most voters' data. Such a peer does not lead.
     pub quarantined: bool,
+    /// Whether the peer leads with a damaged replica, and a whole voter will take over (R1).
+    pub makes_way: bool,
     /// The freeze, while the region waits to end in its neighbour and serves no requests.
     pub freeze: Option<Freeze>,
     /// The approximate size of the log since the last compaction.

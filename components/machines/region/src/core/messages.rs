@@ -22,6 +22,7 @@ impl Core {
             range_changes: RangeChanges::default(),
             is_disk_full: self.is_disk_full(),
             is_disk_spent: self.disk_usage() == engine::DiskUsage::Spent,
+            is_damaged: self.is_damaged(),
             fortification: None,
         })
     }

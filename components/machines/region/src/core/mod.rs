@@ -47,6 +47,8 @@ pub(crate) struct Core {
     neighbours: Option<Arc<Neighbours>>,
     /// The level of the store's disk usage (D18).
     disk_usage: DiskUsage,
+    /// Whether the store cannot read all of this replica (R1).
+    is_damaged: bool,
     dropped: Dropped,
 }
 
@@ -81,6 +83,7 @@ impl Core {
             soft_state: SoftState { role: Role::Follower, term: hard_state.term, leader: None },
             neighbours: None,
             disk_usage: DiskUsage::default(),
+            is_damaged: false,
             dropped: Dropped::default(),
         })
     }
@@ -225,6 +228,14 @@ impl Core {
 
     pub(crate) fn set_disk_usage(&mut self, usage: DiskUsage) {
         self.disk_usage = usage;
+    }
+
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.is_damaged
+    }
+
+    pub(crate) fn set_damaged(&mut self, is_damaged: bool) {
+        self.is_damaged = is_damaged;
     }
 
     /// Whether this store's disk counts as full.

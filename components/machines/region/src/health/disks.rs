@@ -133,7 +133,9 @@ impl Health {
 
     /// The voter with free space that should lead next.
     pub(crate) fn successor_with_space(&self, core: &Core) -> Option<PeerId> {
-        self.best_successor(core, |peer| peer.role == PeerRole::Voter && !self.has_full_disk(core, peer.id))
+        // A damaged leader would make way for this peer again (R1).
+        let fits = |member| !self.has_full_disk(core, member) && (core.is_damaged() || !self.damaged.contains(&member));
+        self.best_successor(core, |peer| peer.role == PeerRole::Voter && fits(peer.id))
     }
 
     /// Checks that the region may take a command although disks are full.

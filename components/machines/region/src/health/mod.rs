@@ -1,11 +1,13 @@
-//! What a leader knows about its members beyond raft's progress: which members answer, lag, or have a full disk.
+//! What a leader knows about its members beyond raft's progress: which members answer, lag, have a full disk, or are
+//! damaged.
 //!
 //! All of it comes from one leadership. So a new leader counts no member as healthy before that member has answered.
 
+mod damage;
 mod disks;
 mod entry_space;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use types::{LogIndex, Peer, PeerId, PeerRole};
 
@@ -35,6 +37,7 @@ pub(crate) struct Health {
     lag_ticks: u32,
     lag_index: LogIndex,
     full_disks: BTreeMap<PeerId, FullDisk>,
+    damaged: BTreeSet<PeerId>,
     /// Ticks until the next snapshot may be built, while this store's disk is full.
     snapshot_pause: u32,
     /// Ticks until the next snapshot may be built, after a build has failed.

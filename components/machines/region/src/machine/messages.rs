@@ -111,6 +111,7 @@ impl Region {
                 leader.health.note_fenced(member.id);
             }
         }
+        leader.health.note_damage(member.id, message.is_damaged);
         if leader.health.note_disk(member.id, message.is_disk_full, message.is_disk_spent) {
             // The next tick may shorten the log, or transfer the leadership (D18).
             self.sleep.wake();

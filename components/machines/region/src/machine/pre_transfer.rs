@@ -41,11 +41,24 @@ impl Region {
         }
     }
 
-    /// At the target: makes a plain heartbeat of the leader's question, unless this peer could lead at once.
+    /// One tick passed. A damaged leader makes way for a whole voter (R1). It asks the voter first, because a transfer
+    /// that fails would stop the writes again and again.
+    pub(super) fn tick_damage(&mut self, effects: &mut Vec<Effect>) {
+        let leader = self.leader.as_ref().filter(|leader| leader.pre_transfer.is_none());
+        if let Some(successor) = leader.and_then(|leader| leader.health.whole_successor(&self.core))
+            && !self.election.is_transferring()
+        {
+            self.on_transfer_when_caught_up(successor, TransferResponder::new(drop), effects);
+        }
+    }
+
+    /// At the target: makes a plain heartbeat of the leader's question, unless this peer could serve at once.
     pub(super) fn screen_pre_transfer(&self, message: &mut RegionMessage) {
         let is_applied = |index| self.core.apply_state().applied >= index;
         if message.is_pre_transfer()
-            && !(self.obeys_timeout_now() && message.pre_transfer_index().is_some_and(is_applied))
+            && !(self.obeys_timeout_now()
+                && !self.core.is_damaged()
+                && message.pre_transfer_index().is_some_and(is_applied))
         {
             message.raft.context.clear();
         }

@@ -2,7 +2,7 @@
 
 use raft::StateRole;
 use slog::info;
-use types::{Peer, PeerId, RequestError};
+use types::{Peer, PeerId, RequestError, planted};
 
 use super::{Leader, Region};
 use crate::contract::{Answer, Effect, RegionError, Request, Role, TransferResponder};
@@ -89,6 +89,7 @@ impl Region {
     /// Whether the peer may campaign now. A peer whose state is missing, or differs from most others, never campaigns.
     pub(super) fn may_campaign(&self) -> bool {
         let trusted = !self.election.is_fenced() && !self.consistency.is_quarantined();
+        let trusted = trusted && !(self.core.is_damaged() && planted!("damaged-peer-never-leads"));
         let can_serve = !self.recovery.is_recovery_fenced() && !self.recovery.is_stranded();
         trusted && can_serve && (self.core.raft().state == StateRole::Leader || self.log.allows_campaign(&self.core))
     }

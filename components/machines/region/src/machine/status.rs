@@ -82,6 +82,11 @@ impl Region {
         self.core.disk_usage()
     }
 
+    /// Whether the store cannot read all of this replica, as the store told it last.
+    pub fn is_damaged(&self) -> bool {
+        self.core.is_damaged()
+    }
+
     /// The space for the entries of the next append, as the store told it last.
     pub fn entry_space(&self) -> Option<u64> {
         self.entry_space.bytes()
@@ -112,6 +117,7 @@ impl Region {
             last_index: core.last_index(),
             fenced: self.is_fenced(),
             quarantined: self.consistency.is_quarantined(),
+            makes_way: self.leader.as_ref().is_some_and(|leader| leader.health.whole_successor(core).is_some()),
             freeze: self.range.freeze(),
             log_bytes: self.log.bytes(),
             members: members.iter().map(|member| self.member_status(*member)).collect(),

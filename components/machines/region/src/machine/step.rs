@@ -130,6 +130,7 @@ impl Region {
                 }
             }
             Completion::HashComputed { index, hash } => self.on_hash_computed(index, hash, effects)?,
+            Completion::HashFailed { index } => self.consistency.end_task(&self.core, index, effects),
         }
         Ok(())
     }
@@ -137,6 +138,7 @@ impl Region {
     fn on_store_input(&mut self, input: StoreInput, effects: &mut Vec<Effect>) {
         match input {
             StoreInput::DiskUsage(usage) => self.core.set_disk_usage(usage),
+            StoreInput::Damaged(is_damaged) => self.core.set_damaged(is_damaged),
             StoreInput::FreeDisk { bytes } => self.log.note_free_bytes(bytes),
             StoreInput::EntrySpace { bytes } => self.entry_space.set_bytes(bytes),
             StoreInput::LogShare { bytes } => self.log.note_share_bytes(bytes),

@@ -47,6 +47,7 @@ impl Region {
         self.tick_removal(effects)?;
         self.tick_log(effects)?;
         self.tick_disks(effects)?;
+        self.tick_damage(effects);
         // After the steps that may begin another transfer, which makes a new term unnecessary (P7).
         self.renew_term();
         self.after_raft(effects)?;
@@ -160,6 +161,8 @@ impl Region {
             || self.range.is_frozen()
             || core.descriptor().is_joint()
             || leader.health.should_make_way(core)
+            // Only its answer shows that a member is whole again (R1).
+            || core.is_damaged()
             // The news of a member's free space may have got lost.
             || leader.health.is_any_disk_full(core) && self.sleep.is_in_use()
             || !leader.lease.is_fortified(core)

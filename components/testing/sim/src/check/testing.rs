@@ -187,6 +187,7 @@ pub fn message(kind: MessageType, from: u64, to: u64, term: u64) -> RegionMessag
         range_changes: Default::default(),
         is_disk_full: false,
         is_disk_spent: false,
+        is_damaged: false,
         fortification: None,
     };
     message.raft.set_msg_type(kind);

@@ -11,7 +11,7 @@ use engine::{EngineError, LogBatch};
 use lease::{Signal, SignalKind};
 use node::agent::{Inbox, Output};
 use parking_lot::{Mutex, MutexGuard};
-use region::{Inconsistency, RegionError, RegionMessage};
+use region::{Inconsistency, RegionMessage};
 use runtime::clock::Clock;
 use store::{Outbox, RegionView, Shipment, StoreError, StoreObserver};
 use types::{Instant, RegionId, StoreId};
@@ -478,10 +478,8 @@ impl StoreObserver for Life {
 
 /// Whether a store stopped because its disk failed it.
 pub(crate) fn is_disk_trouble(error: &StoreError) -> bool {
-    let engine = match error {
-        StoreError::Engine(error) | StoreError::Region(RegionError::Engine(error)) => error,
-        StoreError::Apply(apply::ApplyError::Engine(error)) => error,
-        _ => return false,
-    };
-    matches!(engine, EngineError::Io { .. } | EngineError::DiskFull { .. } | EngineError::Poisoned { .. })
+    error.of_engine().is_some_and(|engine| {
+        matches!(engine, EngineError::Io { .. } | EngineError::DiskFull { .. } | EngineError::Poisoned { .. })
+            || engine.is_damaged_file()
+    })
 }

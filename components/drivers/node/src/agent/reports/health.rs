@@ -118,6 +118,7 @@ mod tests {
             apply_state: ApplyState { truncated: LogIndex(8), ..ApplyState::default() },
             fenced: false,
             quarantined: false,
+            makes_way: false,
             freeze: None,
             last_index: LogIndex(20),
             log_bytes: 0,

@@ -98,6 +98,10 @@ impl Local for ShuffledStore {
         self.store.snapshot()
     }
 
+    fn report_unreadable(&self, keys: &KeyRange, error: &engine::EngineError) -> bool {
+        self.store.report_unreadable(keys, error)
+    }
+
     fn run(&self, is_long: bool, job: Job) {
         let job = Arc::new(Mutex::new(Some(job)));
         self.inner.lock().jobs.push(Arc::downgrade(&job));

@@ -1,0 +1,243 @@
+//! What a store does about files that it cannot read (R1, R2, R6).
+//!
+//! A failed read *marks* its keys. A peer with marked keys is damaged, and makes way for a whole voter. The
+//! [`Scrubber`] then reads the files again: it ends the mark, or records the damage for good. It also reads all files
+//! in turn, to find damage before a client does.
+//!
+//! Invariants:
+//! - A mark belongs to keys, as a file does. So no split, merge or snapshot ends it.
+//! - No compaction runs while a file is known to fail its checksum.
+
+mod scrubber;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use engine::{Damage, DamageKind, DataFiles, EngineError};
+use layer::ReadError;
+use parking_lot::Mutex;
+use region::{Input, RegionStatus, Role, StoreInput};
+use slog::error;
+use types::{Instant, KeyRange, RegionDescriptor, RegionId, RequestError, Responder};
+
+pub(crate) use self::scrubber::Scrubber;
+use crate::env::Env;
+use crate::peer::Router;
+use crate::regions::Regions;
+
+/// With so many marks, the next one is for the whole store.
+const MAX_MARKS: usize = 64;
+
+/// What a store knows of its own files.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Soundness {
+    /// The lasting damage that the disk has recorded.
+    pub damage: Option<Damage>,
+    /// The regions whose replica here cannot be read, or could not a moment ago.
+    pub unreadable: Vec<RegionId>,
+    /// The error of the first such read. It names the file, as a rule.
+    pub cause: Option<String>,
+    /// The time since the start of the last whole scrub that found nothing, in this process. `None` while a
+    /// file cannot be read.
+    pub scrubbed_ago: Option<Duration>,
+    /// Why the last file could not be checked, although it may be whole.
+    pub scrub_error: Option<String>,
+}
+
+/// Keys that could not be read.
+#[derive(Clone, Debug)]
+struct Mark {
+    /// `None` for the whole store, with the system region.
+    keys: Option<KeyRange>,
+    cause: String,
+    /// How often a file has failed its checksum since the mark, or `None` if the last error was another one.
+    mismatches: Option<u32>,
+    /// When to read again. `None` once the damage is recorded.
+    due: Option<Instant>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    marks: Vec<Mark>,
+    damage: Option<Damage>,
+    /// When the last whole scrub began that found nothing.
+    clean_at: Option<Instant>,
+    /// When the quick scrub was asked for that runs now, or comes next.
+    quick_at: Option<Instant>,
+    scrub_error: Option<String>,
+}
+
+/// The marks of a store, and the state of its scrub.
+pub(crate) struct Repair {
+    env: Arc<Env>,
+    regions: Arc<Regions>,
+    router: Arc<Router>,
+    state: Mutex<State>,
+    /// Beside the lock, because each step of each region asks.
+    has_marks: AtomicBool,
+}
+
+/// The keys that a failed read of a region marks. The records of the system region lie among the store's own.
+pub(crate) fn keys_of(region: &RegionDescriptor) -> Option<&KeyRange> {
+    (!region.is_system()).then_some(&region.range)
+}
+
+impl Mark {
+    fn covers(&self, keys: Option<&KeyRange>) -> bool {
+        self.keys.as_ref().is_none_or(|marked| keys.is_some_and(|keys| marked.overlaps(keys)))
+    }
+}
+
+impl Repair {
+    pub(crate) fn new(env: &Arc<Env>, regions: &Arc<Regions>, router: &Arc<Router>) -> Self {
+        let damage = env.engines.disk.damage();
+        // The marks were only in memory, so a damaged store must find its bad files again.
+        let quick_at = damage.is_some().then(|| env.clock.now());
+        Self {
+            env: Arc::clone(env),
+            regions: Arc::clone(regions),
+            router: Arc::clone(router),
+            state: Mutex::new(State { damage, quick_at, ..State::default() }),
+            has_marks: AtomicBool::new(false),
+        }
+    }
+
+    /// Whether a region has marked keys.
+    #[inline]
+    pub(crate) fn covers(&self, region: &RegionDescriptor) -> bool {
+        self.has_marks.load(Ordering::Acquire)
+            && self.state.lock().marks.iter().any(|mark| mark.covers(keys_of(region)))
+    }
+
+    /// Marks the keys of a failed read; `None` stands for the whole store. False if the error says nothing about a file.
+    pub(crate) fn mark(&self, keys: Option<&KeyRange>, error: &EngineError) -> bool {
+        if !matches!(error, EngineError::Corruption { .. } | EngineError::Io { .. }) {
+            return false;
+        }
+        if !self.state.lock().marks.iter().any(|mark| mark.covers(keys)) {
+            self.add_mark(keys, error);
+        }
+        true
+    }
+
+    /// The same for the keys of a region.
+    pub(crate) fn mark_region(&self, region: &RegionDescriptor, error: &EngineError) -> bool {
+        self.mark(keys_of(region), error)
+    }
+
+    /// The result of background work on some keys; `None` if the work has met an unreadable file.
+    ///
+    /// # Errors
+    /// Each other error of the work.
+    pub(crate) fn bear<T>(&self, keys: Option<&KeyRange>, result: engine::Result<T>) -> engine::Result<Option<T>> {
+        match result {
+            Err(error) if self.mark(keys, &error) => Ok(None),
+            other => other.map(Some),
+        }
+    }
+
+    /// Finds the answer for a request whose read has failed: "not leader", if another replica can serve it.
+    pub(crate) fn refuse(
+        &self,
+        region: RegionId,
+        error: ReadError,
+        respond: impl FnOnce(RequestError) + Send + 'static,
+    ) {
+        let ReadError::Engine(error) = error else { return respond(error.into()) };
+        let Some(view) = self.regions.table().get(region) else {
+            return respond(RequestError::RegionNotFound { region });
+        };
+        if !self.mark_region(&view.descriptor, &error) {
+            error!(self.env.logger, "the state engine cannot be read";
+                "region_id" => region.0, "code" => error.code().0, "error" => %error);
+            return respond(ReadError::Engine(error).into());
+        }
+        let store = self.env.ident.store;
+        let answer = move |status: Option<RegionStatus>| match status {
+            Some(status) if status.role != Role::Leader => RequestError::NotLeader { region, leader: status.leader },
+            Some(status) if !status.makes_way => {
+                let (code, cause) = (error.code().0, error.cause());
+                let reason = format!(
+                    "the data cannot be read at store {store}, and no whole replica of region {region} can take over: \
+                     {cause} ({code}); see `raftyard ctl health`"
+                );
+                RequestError::Invalid { reason }
+            }
+            _ => RequestError::NotLeader { region, leader: None },
+        };
+        // After the mark: the peer learns of it before its next input.
+        self.router.ask(region, Input::Inspect(Responder::new(move |status| respond(answer(status)))));
+    }
+
+    /// See [`StoreHandle::soundness`](crate::StoreHandle::soundness).
+    pub(crate) fn soundness(&self) -> Soundness {
+        let has_marks = self.has_marks.load(Ordering::Acquire);
+        let regions = if has_marks { self.regions.table().all() } else { Vec::new() };
+        let unreadable = regions.iter().filter(|view| self.covers(&view.descriptor)).map(|view| view.descriptor.id);
+        let unreadable = unreadable.collect();
+        let state = self.state.lock();
+        Soundness {
+            damage: state.damage.clone(),
+            unreadable,
+            cause: state.marks.first().map(|mark| mark.cause.clone()),
+            scrubbed_ago: state.clean_at.filter(|_| !has_marks).map(|began| self.env.clock.now().since(began)),
+            scrub_error: state.scrub_error.clone(),
+        }
+    }
+
+    /// See [`StoreHandle::scrub_within`](crate::StoreHandle::scrub_within).
+    pub(crate) fn scrub_within(&self, age: Duration) {
+        let now = self.env.clock.now();
+        let mut state = self.state.lock();
+        let is_recent = |began: Option<Instant>| began.is_some_and(|began| now.since(began) <= age);
+        // A store with marks cannot pass, and would read all its files again and again.
+        if !is_recent(state.clean_at) && !is_recent(state.quick_at) && state.marks.is_empty() {
+            state.quick_at = Some(now);
+        }
+    }
+
+    /// Records damage for good (R2). False if the disk has not taken the record.
+    pub(crate) fn record(&self, cause: String) -> bool {
+        let disk = &self.env.engines.disk;
+        if let Err(error) = disk.mark_damaged(&Damage { kind: DamageKind::Unreadable, cause }) {
+            error!(self.env.logger, "the file DAMAGED cannot be written"; "error" => %error);
+            return false;
+        }
+        let damage = disk.damage();
+        let mut state = self.state.lock();
+        if let (None, Some(damage)) = (&state.damage, &damage) {
+            error!(self.env.logger, "the store is damaged, and must be rebuilt: see `raftyard ctl health`";
+                "cause" => &damage.cause);
+            // One bad file is often not the only one.
+            state.quick_at = Some(self.env.clock.now());
+        }
+        state.damage = damage;
+        true
+    }
+
+    fn add_mark(&self, keys: Option<&KeyRange>, error: &EngineError) {
+        let mut state = self.state.lock();
+        if state.marks.len() > MAX_MARKS {
+            return;
+        }
+        let keys = keys.filter(|_| state.marks.len() < MAX_MARKS).cloned();
+        error!(self.env.logger, "a file cannot be read: whole replicas take over";
+            "keys" => keys.as_ref().map(ToString::to_string), "code" => error.code().0, "cause" => error.cause());
+        let mismatches = error.is_damaged_file().then_some(0);
+        state.marks.push(Mark { keys, cause: error.cause(), mismatches, due: Some(self.env.clock.now()) });
+        self.has_marks.store(true, Ordering::Release);
+        drop(state);
+        // A leader may sleep. A follower learns of the mark with its next input.
+        let led = self.regions.table().led().into_iter().filter_map(|region| self.regions.table().get(region));
+        for view in led.filter(|view| self.covers(&view.descriptor)) {
+            self.router.force_send(view.descriptor.id, Input::Store(StoreInput::Damaged(true)));
+        }
+    }
+
+    /// The files of both engines.
+    fn engines(&self) -> impl Iterator<Item = &dyn DataFiles> {
+        let engines = &self.env.engines;
+        engines.log.data_files().into_iter().chain(engines.state.data_files())
+    }
+}

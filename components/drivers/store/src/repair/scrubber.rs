@@ -1,0 +1,205 @@
+//! The worker that reads files: those of each mark (R2), and all of them in turn (R6).
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use engine::{DataFile, EngineError, Family, StateBatch};
+use slog::info;
+use types::{Instant, planted};
+
+use super::{Mark, Repair};
+
+/// A file is damaged when it has failed its checksum so often, with these pauses. Bad memory spoils only one read.
+const MISMATCHES: u32 = 3;
+const PAUSE: Duration = Duration::from_secs(10);
+
+/// The scrub rests for so long after a start, at most.
+const FIRST_REST: Duration = Duration::from_secs(60);
+
+/// A run begins no further file after this part of the time between two runs.
+const SHARE_OF_TIME: u32 = 2;
+
+/// A file, and the number of its engine.
+type Listed = (usize, DataFile);
+
+/// One reading of all files.
+struct Pass {
+    began: Instant,
+    /// The files that are left, in the order of their names.
+    files: VecDeque<Listed>,
+    /// The size of all files, with those that are read.
+    bytes: u64,
+    /// Whether the pass has read each file so far, and found nothing.
+    is_clean: bool,
+}
+
+pub(crate) struct Scrubber {
+    repair: Arc<Repair>,
+    pass: Option<Pass>,
+    /// When the regular scrub reads its next file.
+    due: Instant,
+    /// When the last pass ended, or the store started.
+    ended: Instant,
+}
+
+impl Scrubber {
+    pub(crate) fn new(repair: &Arc<Repair>) -> Self {
+        let now = repair.env.clock.now();
+        let due = now + repair.env.config.scrub_interval.min(FIRST_REST);
+        Self { repair: Arc::clone(repair), pass: None, due, ended: now }
+    }
+
+    /// Reads the files that are due. An error never stops the store: it ends in a mark, or in health.
+    pub(crate) fn run(&mut self) {
+        let env = Arc::clone(&self.repair.env);
+        let began = env.clock.now();
+        // Before the reads, which may take long: a compaction must not meet the damage meanwhile.
+        self.hold_compactions();
+        let count = self.repair.state.lock().marks.len();
+        // From the end: other threads only append, and a mark that ends then moves no unread one.
+        (0..count).rev().for_each(|number| self.confirm(number, began));
+        while env.clock.now().since(began) <= env.config.upkeep_interval / SHARE_OF_TIME && self.step() {}
+        self.hold_compactions();
+        env.metrics.scrub_age.set(env.clock.now().since(self.ended).as_secs() as i64);
+    }
+
+    fn hold_compactions(&self) {
+        let state = self.repair.state.lock();
+        let is_held = state.damage.is_some() || state.marks.iter().any(|mark| mark.mismatches.is_some());
+        self.repair.env.metrics.damaged.set(i64::from(is_held || !state.marks.is_empty()));
+        drop(state);
+        self.repair.engines().for_each(|files| files.hold_compactions(is_held && !planted!("damage-compacted")));
+    }
+
+    fn list(&self) -> engine::Result<Vec<Listed>> {
+        let mut all = Vec::new();
+        for (engine, files) in self.repair.engines().enumerate() {
+            all.extend(files.list()?.into_iter().map(|file| (engine, file)));
+        }
+        all.sort_by(|(_, one), (_, other)| one.name.cmp(&other.name));
+        Ok(all)
+    }
+
+    fn verify(&self, (engine, file): &Listed) -> engine::Result<()> {
+        self.repair.env.metrics.scrubbed_bytes.inc_by(file.bytes);
+        self.repair.engines().nth(*engine).map_or(Ok(()), |files| files.verify(file))
+    }
+
+    /// Reads the files of a mark again, if that is due (R2).
+    fn confirm(&self, number: usize, now: Instant) {
+        let repair = &self.repair;
+        let mut mark = repair.state.lock().marks[number].clone();
+        if mark.due.is_none_or(|due| due > now) {
+            return;
+        }
+        mark.due = Some(now + PAUSE);
+        match self.first_failure(&mark) {
+            Ok(None) => {
+                info!(repair.env.logger, "the files can be read again"; "cause" => &mark.cause);
+                return self.end_mark(number);
+            }
+            Ok(Some((file, error @ (EngineError::Corruption { .. } | EngineError::Io { .. })))) => {
+                mark.keys = match (mark.keys, file.keys) {
+                    (Some(read), Some(held)) if read.overlaps(&held) => Some(read.intersect(&held)),
+                    (_, held) => held,
+                };
+                mark.cause = error.cause();
+                mark.mismatches = error.is_damaged_file().then(|| mark.mismatches.unwrap_or(0) + 1);
+            }
+            Ok(Some((_, error))) | Err(error) => repair.state.lock().scrub_error = Some(error.cause()),
+        }
+        if mark.mismatches >= Some(MISMATCHES) {
+            if planted!("damage-overwritten") || planted!("damaged-file-deleted") && self.delete_keys(&mark) {
+                return self.end_mark(number);
+            }
+            mark.due = mark.due.filter(|_| !repair.record(mark.cause.clone()));
+        }
+        repair.state.lock().marks[number] = mark;
+    }
+
+    /// Reads the file that the error names, or else each file that may hold the marked keys.
+    fn first_failure(&self, mark: &Mark) -> engine::Result<Option<(DataFile, EngineError)>> {
+        let is_named = |(_, file): &Listed| mark.cause.contains(&file.name);
+        let mut files = self.list()?;
+        if files.iter().any(is_named) {
+            files.retain(is_named);
+        } else {
+            files.retain(|(_, file)| file.keys.is_none() || mark.covers(file.keys.as_ref()));
+        }
+        Ok(files.into_iter().find_map(|listed| self.verify(&listed).err().map(|error| (listed.1, error))))
+    }
+
+    fn end_mark(&self, number: usize) {
+        let mut state = self.repair.state.lock();
+        state.marks.remove(number);
+        self.repair.has_marks.store(!state.marks.is_empty(), Ordering::Release);
+    }
+
+    /// What deleting the file of a mark would do. Only for a planted bug.
+    fn delete_keys(&self, mark: &Mark) -> bool {
+        let mut batch = StateBatch::default();
+        Family::OF_REGIONS.into_iter().for_each(|of| batch.delete_range(of, mark.keys.clone().unwrap_or_default()));
+        self.repair.env.engines.state.write(&batch).is_ok()
+    }
+
+    /// Reads the next file of the scrub, if that is due (R6). False when nothing more is due.
+    fn step(&mut self) -> bool {
+        let env = Arc::clone(&self.repair.env);
+        let (now, interval) = (env.clock.now(), env.config.scrub_interval);
+        let quick_at = self.repair.state.lock().quick_at;
+        if quick_at.is_none() && (interval.is_zero() || now < self.due) {
+            return false;
+        }
+        let running = self.pass.take().filter(|pass| quick_at.is_none_or(|asked| asked <= pass.began));
+        let Some(mut pass) = running.or_else(|| self.begin(now, quick_at.is_some())) else { return false };
+        // The files share the interval by their sizes. So the pace needs no clock that outlasts a restart.
+        let mut share = 1.0;
+        if let Some(listed) = pass.files.pop_front() {
+            pass.is_clean &= self.scrub(&listed);
+            env.engines.disk.set_scrub_cursor(if pass.files.is_empty() { "" } else { &listed.1.name });
+            share = listed.1.bytes as f64 / pass.bytes.max(1) as f64;
+        }
+        self.due = now + interval.mul_f64(share);
+        if !pass.files.is_empty() {
+            self.pass = Some(pass);
+            return true;
+        }
+        self.ended = env.clock.now();
+        let mut state = self.repair.state.lock();
+        state.quick_at.take_if(|asked| *asked <= pass.began);
+        if pass.is_clean {
+            (state.clean_at, state.scrub_error) = (Some(pass.began), None);
+        }
+        false
+    }
+
+    /// A regular pass goes on behind the cursor. A quick one must vouch for all files.
+    fn begin(&self, now: Instant, is_quick: bool) -> Option<Pass> {
+        let all = self.list().map_err(|error| self.repair.state.lock().scrub_error = Some(error.cause())).ok()?;
+        let cursor = if is_quick { String::new() } else { self.repair.env.engines.disk.scrub_cursor() };
+        let (count, bytes) = (all.len(), all.iter().map(|(_, file)| file.bytes).sum());
+        let files: VecDeque<Listed> = all.into_iter().filter(|(_, file)| file.name > cursor).collect();
+        if files.is_empty() && !cursor.is_empty() {
+            self.repair.env.engines.disk.set_scrub_cursor("");
+        }
+        Some(Pass { began: now, is_clean: files.len() == count, files, bytes })
+    }
+
+    /// Reads one file. Returns whether it is whole.
+    fn scrub(&self, listed: &Listed) -> bool {
+        let file = &listed.1;
+        match self.verify(listed) {
+            Ok(()) => return true,
+            Err(error @ (EngineError::Corruption { .. } | EngineError::Io { .. })) => {
+                let is_known = |mark: &Mark| mark.cause.contains(&file.name) && mark.keys == file.keys;
+                if !self.repair.state.lock().marks.iter().any(is_known) {
+                    self.repair.add_mark(file.keys.as_ref(), &error);
+                }
+            }
+            Err(error) => self.repair.state.lock().scrub_error = Some(error.cause()),
+        }
+        false
+    }
+}
