@@ -31,6 +31,19 @@ fn every_scene_is_played() {
 }
 
 scenes! {
+    // A damaged leader refuses reads that other replicas could serve (R1; TiKV 10578).
+    // A compaction meets known damage, also after a restart (R2).
+    a_leaders_table_is_damaged: 1;
+    // A damaged peer never campaigns, so whole keys are not served (R1).
+    only_damaged_replicas_are_left: 1;
+    // Damaged leaders hand over to each other for ever (R1).
+    all_replicas_are_damaged: 1;
+    // An error of the cable condemns a store (R2).
+    read_errors_pass: 1;
+    // Damage at a follower stays unseen until it is needed (R6).
+    the_scrub_finds_a_cold_table: 1;
+    // A store that a compaction has stopped stops again after each start (R2).
+    a_compaction_meets_damage: 1;
     // A new tenure commits without a question to the oracle (T10; TiKV 8468).
     a_new_leader_commits: 1;
     // A region keeps its max_ts and its sync when it absorbs a neighbour (T10).

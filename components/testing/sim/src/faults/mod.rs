@@ -20,8 +20,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use engine::Disk;
-use engine::memory::{Fault as DiskFault, FaultPoint};
-use types::{RegionId, Responder, StoreId};
+use engine::memory::{Fault as DiskFault, FaultPoint, TableFault};
+use types::{KeyRange, RegionId, Responder, StoreId};
 
 use self::directives::Directives;
 use self::drains::Drains;
@@ -193,6 +193,11 @@ pub(crate) enum Fault {
         point: FaultPoint,
         nth: u64,
         full: bool,
+    },
+    /// Each read of a user's key fails there.
+    ReadErrors {
+        node: usize,
+        lasts: Duration,
     },
     FullDisk {
         node: usize,
@@ -488,6 +493,12 @@ pub(crate) fn carry_out(world: &mut World, fault: Fault) -> Result<(), Wrong> {
                 let bytes = if node == world.home() { u64::MAX } else { world.shape.disk_bytes };
                 world.nodes[node].disk.set_capacity(bytes);
             });
+        }
+        Fault::ReadErrors { node, lasts } => {
+            // The store stops if apply must read.
+            world.nodes[node].cell.expect_faults();
+            world.nodes[node].disk.set_bad_table(Some((KeyRange::all(), TableFault::Io)));
+            plan_end(world, lasts, move |world| world.nodes[node].disk.set_bad_table(None));
         }
         Fault::FlipBit { node } => losses::begin_loss(world, node, Loss::Damaged),
         Fault::Wipe { node } => losses::begin_loss(world, node, Loss::Wiped),

@@ -67,6 +67,9 @@ pub(super) fn demand_service(simulation: &mut Simulation, settings: &Settings) -
 
 fn draw(world: &World, dice: &mut Dice, node: usize, others: &[usize], is_large: bool) -> Vec<Fault> {
     let lasts = LASTS;
+    if dice.one_in(5) {
+        return vec![Fault::ReadErrors { node, lasts }];
+    }
     // A transaction here lives for a few seconds, which is too short for several slow syncs. And a round may take only
     // a few regions, so hundreds of elections would take minutes.
     match dice.below(if transactions::is_transactional(world) || is_large { 4 } else { 6 }) {

@@ -87,6 +87,21 @@ bugs! {
     a_bootstrap_without_a_fence: "bootstrap-unfenced", "D14", Crash,
         "A bootstrap writes its record to the log engine before its state is durable.",
         &[("watermark", "deletes its log"), ("opening", "refuses to open")];
+    a_damaged_leader_that_stays: "damaged-leader-stays", "R1", Calm in a_leaders_table_is_damaged,
+        "A leader that cannot read its replica goes on leading.",
+        &[("scene", "cannot be read")];
+    a_damaged_peer_in_quarantine: "damaged-peer-never-leads", "R1", Calm in only_damaged_replicas_are_left,
+        "A peer that cannot read all of its replica never campaigns.",
+        &[("scene", "")];
+    damage_that_counts_as_overwritten: "damage-overwritten", "R2", Calm in a_leaders_table_is_damaged,
+        "The mark ends, as after a snapshot over the damage, and the file stays.",
+        &[("opening", "checksum mismatch")];
+    damage_that_is_compacted: "damage-compacted", "R2", Calm in a_leaders_table_is_damaged,
+        "A store goes on with its compactions beside a damaged file.",
+        &[("opening", "checksum mismatch")];
+    a_damaged_file_that_is_deleted: "damaged-file-deleted", "R2", Calm in a_leaders_table_is_damaged,
+        "A store deletes a damaged file, with all keys that it has held.",
+        &[("replay", ""), ("fences", ""), ("ledger", "")];
     a_wiped_store_that_votes: "wiped-store-votes", "D14", Disk,
         "A store listens to one whose disk was wiped and which goes by its old id.",
         &[("peers", "it has met instance")];

@@ -12,6 +12,7 @@
 //! order of [`SCENES`].
 
 mod actors;
+mod bad_tables;
 mod clients;
 mod collection;
 mod discovery;
@@ -208,6 +209,12 @@ pub const SCENES: &[Scene] = &[
     scene!(groups::commands_are_retired),
     scene!(groups::two_commit_commands_cross),
     scene!(key_leases::leases_and_locks_are_contended),
+    scene!(bad_tables::a_leaders_table_is_damaged),
+    scene!(bad_tables::only_damaged_replicas_are_left),
+    scene!(bad_tables::all_replicas_are_damaged),
+    scene!(bad_tables::read_errors_pass),
+    scene!(bad_tables::the_scrub_finds_a_cold_table),
+    scene!(bad_tables::a_compaction_meets_damage),
     scene!(slow_disks::all_disks_are_slow),
     scene!(slow_disks::all_disks_are_slow_under_the_coordinator by Init),
     scene!(hosted::a_deposed_coordinator_is_asked by Init),
