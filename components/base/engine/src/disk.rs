@@ -6,6 +6,8 @@
 
 use std::io;
 
+use types::{PeerId, RegionId};
+
 use crate::Damage;
 
 /// The space of a disk, in bytes.
@@ -46,6 +48,19 @@ pub trait Disk: Send + Sync + 'static {
 
     /// Whether the disk has that mark.
     fn is_banned(&self) -> bool {
+        false
+    }
+
+    /// Marks a peer durably as one whose history differs from its leader's (R4). Only a person removes the mark.
+    ///
+    /// # Errors
+    /// The file system's.
+    fn mark_diverged(&self, _: RegionId, _: PeerId) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Whether a peer has that mark.
+    fn is_diverged(&self, _: RegionId, _: PeerId) -> bool {
         false
     }
 

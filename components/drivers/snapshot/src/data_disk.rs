@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use engine::{Damage, Disk, DiskSpace};
 use rustix::fs::{FallocateFlags, StatVfs, fallocate, statvfs};
 use rustix::io::Errno;
+use types::{PeerId, RegionId};
 
 use crate::directory::failed;
 use crate::files::Result;
@@ -60,6 +61,11 @@ fn space_of(found: &StatVfs) -> Option<DiskSpace> {
 }
 
 /// Gives an empty file real blocks. Where the file system has no call for that, the blocks are written.
+/// The mark of a peer with another history than its leader (R4). It is empty too.
+fn diverged(region: RegionId, peer: PeerId) -> String {
+    format!("DIVERGED-{region}-{peer}")
+}
+
 fn allocate(mut file: File, bytes: u64) -> io::Result<()> {
     match fallocate(&file, FallocateFlags::empty(), 0, bytes) {
         Err(Errno::OPNOTSUPP) => io::copy(&mut io::repeat(0).take(bytes), &mut file).and_then(|_| file.sync_data()),
@@ -79,6 +85,15 @@ impl Disk for DataDisk {
 
     fn is_banned(&self) -> bool {
         self.directory.join(BANNED).exists()
+    }
+
+    fn mark_diverged(&self, region: RegionId, peer: PeerId) -> io::Result<()> {
+        File::create(self.directory.join(diverged(region, peer)))?;
+        File::open(&self.directory)?.sync_all()
+    }
+
+    fn is_diverged(&self, region: RegionId, peer: PeerId) -> bool {
+        self.directory.join(diverged(region, peer)).exists()
     }
 
     fn damage(&self) -> Option<Damage> {

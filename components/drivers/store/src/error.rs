@@ -53,6 +53,18 @@ pub enum StoreError {
         /// The store.
         store: StoreId,
     },
+    /// The disk has lost synced writes, and perhaps votes with them (R3).
+    #[error(
+        "the disk of store {store} has gone back: {cause}. The disk has lost synced writes, or holds an old copy of the data \
+         directory. The store may have forgotten votes, so it never runs under this id again: keep the directory until the \
+         cluster is healthy, and replace the store (docs/failures.md)"
+    )]
+    WentBack {
+        /// The store.
+        store: StoreId,
+        /// The proof.
+        cause: String,
+    },
     /// A thread could not be started.
     #[error("a thread of the store could not be started: {0}; raise the limit of processes")]
     Thread(std::io::Error),
@@ -90,6 +102,7 @@ impl StoreError {
             Self::Thread(_) => ErrorCode("RY-STORE-006"),
             Self::SystemRegion { .. } => ErrorCode("RY-STORE-007"),
             Self::Banned { .. } => ErrorCode("RY-STORE-008"),
+            Self::WentBack { .. } => ErrorCode("RY-STORE-009"),
         }
     }
 }

@@ -93,7 +93,7 @@ pub use handle::{
     Backlog, CatchUp, Contact, ExpiryStatus, LayerHandle, LinkSurvey, RegionEvent, RegionWatch, StoreCounts,
     StoreHandle, Vitals, WeakStoreHandle,
 };
-pub use lease::Signal;
+pub use lease::{Position, Signal};
 pub use peer::RebuildResponder;
 pub use reads::query::{AnswerResponder, Found, MemoryBudget, Query, ReadAnswer, ReadRequest, ReadResponder, Scan};
 pub use regions::flow::{RegionFlow, RegionSize};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use lease::Signal;
+use lease::{Position, Signal};
 use region::RegionMessage;
 use runtime::clock::Clock;
 use snapshot::{Received, Reception, Refusal, RefusalKind, Transfer};
@@ -69,6 +69,17 @@ pub trait Receiver: Send + Sync + 'static {
 
     /// A store has refused a stream, because it has banned this store. May block.
     fn banned_by(&self, _: StoreId) {}
+
+    /// What this store has last heard of another store's log (R3).
+    fn position_of(&self, _: StoreId) -> Option<Position> {
+        None
+    }
+
+    /// Takes what another store has last heard of this store's log, before any message passes between the two. False if
+    /// this store's disk has gone back (R3). May block.
+    fn check_position(&self, _by: StoreId, _: &Position) -> bool {
+        true
+    }
 
     /// Messages to a store get lost just now. Reported at most once in each
     /// [`unreachable_interval`](crate::TransportConfig::unreachable_interval).

@@ -1,9 +1,9 @@
 //! What the sending and the receiving half share.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use parking_lot::RwLock;
+use proto::transport::Position;
 use slog::Logger;
 use types::backoff::Backoff;
 use types::{ClusterKind, InstanceId, StoreId};
@@ -11,7 +11,7 @@ use types::{ClusterKind, InstanceId, StoreId};
 use crate::collaborators::{Collaborators, InstanceError, StoreIdentity};
 use crate::config::{Protocols, TransportConfig};
 use crate::metrics::TransportMetrics;
-use crate::wire;
+use crate::{signals, wire};
 
 pub(crate) struct TransportContext {
     pub(crate) config: TransportConfig,
@@ -108,10 +108,27 @@ impl TransportContext {
         self.own_features() & self.features.read().get(&store).unwrap_or(&wire::LIVENESS) & wire::LIVENESS != 0
     }
 
-    /// Has an instance checked (D14) on a thread that may block.
-    pub(crate) async fn check_instance(&self, store: StoreId, instance: InstanceId) -> Result<(), InstanceError> {
-        let instances = Arc::clone(&self.collaborators.instances);
-        let checked = tokio::task::spawn_blocking(move || instances.check(store, instance)).await;
-        checked.unwrap_or_else(|error| Err(InstanceError::Unavailable { store, cause: error.to_string() }))
+    /// What a Hello or a Welcome tells a store about its own log (R3).
+    pub(crate) fn heard_of(&self, store: StoreId) -> Option<Position> {
+        self.collaborators.receiver.position_of(store).map(signals::encode_position)
+    }
+
+    /// Has both disks checked, on a thread that may block: the other store's by its instance (D14), and this store's by
+    /// what the other has heard of it (R3).
+    pub(crate) async fn check_disks(
+        &self,
+        store: StoreId,
+        instance: InstanceId,
+        heard: Option<Position>,
+    ) -> Result<(), InstanceError> {
+        let Collaborators { instances, receiver, .. } = self.collaborators.clone();
+        let unavailable = move |cause: String| InstanceError::Unavailable { store, cause };
+        let check = move || {
+            // First: the word of a refused disk counts for nothing.
+            instances.check(store, instance)?;
+            let is_sound = heard.is_none_or(|heard| receiver.check_position(store, &signals::decode_position(heard)));
+            if is_sound { Ok(()) } else { Err(unavailable("the store that checks it has stopped".to_owned())) }
+        };
+        tokio::task::spawn_blocking(check).await.unwrap_or_else(|error| Err(unavailable(error.to_string())))
     }
 }

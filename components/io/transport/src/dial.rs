@@ -90,6 +90,7 @@ impl Dial<'_> {
             version: wire::VERSION,
             features: self.context.own_features(),
             kind: self.context.own_kind(),
+            heard: self.context.heard_of(self.store),
         }
     }
 
@@ -102,7 +103,7 @@ impl Dial<'_> {
     pub(crate) async fn check(&self, welcome: Welcome) -> Result<(), DialError> {
         let found = self.check_store(&welcome)?;
         self.context.check_kind(found, &welcome.kind)?;
-        self.context.check_instance(found, welcome.instance.into()).await?;
+        self.context.check_disks(found, welcome.instance.into(), welcome.heard).await?;
         self.context.learn_features(found, welcome.features);
         Ok(())
     }

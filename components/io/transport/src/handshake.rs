@@ -36,7 +36,7 @@ impl Handshakes {
         let greeted = async {
             let hello = self.shake_hands(first).await?;
             let from = StoreId(hello.from_store);
-            self.context.check_instance(from, hello.from_instance.into()).await?;
+            self.context.check_disks(from, hello.from_instance.into(), hello.heard).await?;
             self.context.learn_features(from, hello.features);
             Ok(from)
         };
@@ -64,13 +64,14 @@ impl Handshakes {
     }
 
     /// The answer to a good Hello.
-    pub(crate) fn welcome(&self) -> Welcome {
+    pub(crate) fn welcome(&self, to: StoreId) -> Welcome {
         let own = &self.context.identity;
         Welcome {
             store_id: own.store.0,
             instance: own.instance.0,
             features: self.context.own_features(),
             kind: self.context.own_kind(),
+            heard: self.context.heard_of(to),
         }
     }
 

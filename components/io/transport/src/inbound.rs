@@ -98,7 +98,7 @@ impl StoreTransport for Inbound {
             }
         };
         let from = self.handshakes.begin(&remote, first).await?;
-        let welcome = self.handshakes.welcome();
+        let welcome = self.handshakes.welcome(from);
         let session = self.begin(from, &remote)?;
         let context = Arc::clone(&self.context);
         // Runs inside the stream of answers: when the connection goes, so does this.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use region::RegionMessage;
 use slog::{info, warn};
 use snapshot::{Received, Reception, Refusal, RefusalKind, Transfer};
-use store::{Outbox, Shipment, Signal, SnapshotCarrier, StoreHandle, WeakStoreHandle};
+use store::{Outbox, Position, Shipment, Signal, SnapshotCarrier, StoreHandle, WeakStoreHandle};
 use types::{ClusterKind, InstanceId, StoreId};
 
 use crate::collaborators::{InstanceCheck, InstanceError, Receiver};
@@ -63,6 +63,14 @@ impl Receiver for LocalStore {
         if let Some(store) = self.get() {
             store.hear_of_ban(other);
         }
+    }
+
+    fn position_of(&self, other: StoreId) -> Option<Position> {
+        self.get()?.position_of(other)
+    }
+
+    fn check_position(&self, by: StoreId, told: &Position) -> bool {
+        self.get().is_some_and(|store| store.check_position(by, told))
     }
 
     fn unreachable(&self, to: StoreId) {

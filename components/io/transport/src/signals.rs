@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use lease::{
-    Denial, Life, LivenessHeartbeat, LivenessResponse, MAX_NAMED_STORES, MAX_QUESTIONS, PromiseNumber, Question, Reach,
-    Readiness, SignalKind,
+    Denial, Life, LivenessHeartbeat, LivenessResponse, MAX_NAMED_STORES, MAX_QUESTIONS, Position, PromiseNumber,
+    Question, Reach, Readiness, SignalKind,
 };
 use proto::transport as wire;
 use types::Uptime;
@@ -12,7 +12,16 @@ use types::Uptime;
 /// Puts a signal into a batch, in place of an older signal of the same kind.
 pub(crate) fn put(batch: &mut wire::Batch, signal: SignalKind) {
     match signal {
-        SignalKind::Heartbeat(LivenessHeartbeat { life, sent, hears_you, needs_you, questions, reach }) => {
+        SignalKind::Heartbeat(LivenessHeartbeat {
+            life,
+            sent,
+            hears_you,
+            needs_you,
+            questions,
+            reach,
+            synced_to,
+            window_bytes,
+        }) => {
             let encode = |Question { region, term, asker, wants_heartbeat }| wire::Question {
                 region_id: region.0,
                 term: term.0,
@@ -32,6 +41,8 @@ pub(crate) fn put(batch: &mut wire::Batch, signal: SignalKind) {
                 silent,
                 cut_off,
                 lacks_coordinator,
+                synced_to,
+                window_bytes,
             });
         }
         SignalKind::Response(LivenessResponse { life, sent, number, lasts, denials, readiness, is_slow }) => {
@@ -60,8 +71,34 @@ pub(crate) fn take(batch: &mut wire::Batch) -> impl Iterator<Item = Option<Signa
     batch.beat.take().map(decode_heartbeat).into_iter().chain(batch.echo.take().map(decode_response))
 }
 
+/// A position as a Hello or a Welcome carries it.
+pub(crate) fn encode_position(Position { instance, life, synced_to, known_for }: Position) -> wire::Position {
+    wire::Position { instance: instance.0, life: life.0, synced_to, known_for_nanos: known_for.as_nanos() as u64 }
+}
+
+pub(crate) fn decode_position(position: wire::Position) -> Position {
+    let wire::Position { instance, life, synced_to, known_for_nanos } = position;
+    Position {
+        instance: instance.into(),
+        life: Life(life),
+        synced_to,
+        known_for: Duration::from_nanos(known_for_nanos),
+    }
+}
+
 fn decode_heartbeat(beat: wire::Beat) -> Option<SignalKind> {
-    let wire::Beat { life, sent, hears_you, needs_you, questions, silent, cut_off, lacks_coordinator } = beat;
+    let wire::Beat {
+        life,
+        sent,
+        hears_you,
+        needs_you,
+        questions,
+        silent,
+        cut_off,
+        lacks_coordinator,
+        synced_to,
+        window_bytes,
+    } = beat;
     let stores = |ids: Vec<u64>| (ids.len() <= MAX_NAMED_STORES).then(|| ids.into_iter().map(Into::into).collect());
     let reach = Reach { silent: stores(silent)?, lacks_coordinator, cut_off: stores(cut_off)? };
     let decode = |wire::Question { region_id, term, asker, wants_heartbeat }| Question {
@@ -78,6 +115,8 @@ fn decode_heartbeat(beat: wire::Beat) -> Option<SignalKind> {
         needs_you,
         questions,
         reach,
+        synced_to,
+        window_bytes,
     }))
 }
 
@@ -133,6 +172,8 @@ mod tests {
                 sent,
                 hears_you: rng.one_in(2),
                 needs_you: rng.one_in(2),
+                synced_to: rng.next_u64(),
+                window_bytes: rng.next_u64(),
                 questions,
             }),
             SignalKind::Response(LivenessResponse {

@@ -306,7 +306,7 @@ impl Host {
     async fn begin(&self, mut frames: Frames, remote: &str, max_frame_bytes: usize) -> Option<(Frames, StoreId)> {
         match self.handshakes.begin(remote, frames.next()).await {
             Ok(from) => {
-                frames.send(&self.handshakes.welcome());
+                frames.send(&self.handshakes.welcome(from));
                 frames.trust(max_frame_bytes);
                 Some((frames, from))
             }
@@ -320,7 +320,7 @@ impl Host {
     async fn answer_calls(&self, mut frames: Frames, remote: &str) {
         match self.handshakes.greet(remote, frames.next()).await {
             Ok(from) => {
-                frames.send(&self.handshakes.welcome());
+                frames.send(&self.handshakes.welcome(from.store));
                 frames.trust(self.context.config.max_frame_bytes);
                 calls::answer(&self.context, frames, from).await;
             }

@@ -190,7 +190,7 @@ async fn questions_that_are_not_taken_are_refused_in_the_end() {
     };
     ask(0);
     let (mut socket, _) = soon(listener.accept()).await.expect("it is called");
-    let welcome = Welcome { store_id: 2, instance: crate::common::instance(2), features: 3, kind: String::new() };
+    let welcome = Welcome { store_id: 2, instance: crate::common::instance(2), features: 3, ..Welcome::default() };
     socket.write_all(&message(&welcome)).await.expect("it listens");
     (0..48).for_each(|_| ask(1 << 20));
     eventually("one is refused", || {

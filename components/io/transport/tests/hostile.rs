@@ -187,3 +187,31 @@ async fn garbage_at_the_port_hurts_nobody() {
     assert!(a.send(2, 9));
     eventually("a message arrives", || b.inbox.numbers() == [9]).await;
 }
+
+/// R3: the store hears of its position in the Hello or in the Welcome, whichever side connects.
+#[tokio::test(flavor = "multi_thread")]
+async fn no_message_passes_to_or_from_a_disk_that_has_gone_back() {
+    for (from, to) in [(0, 1), (1, 0)] {
+        let addresses = Addresses::default();
+        let nodes = [Node::start(1, &addresses).await, Node::start(2, &addresses).await];
+        let known_for = Duration::from_secs(5);
+        let heard = lease::Position { instance: 22.into(), life: lease::Life(7), synced_to: 100, known_for };
+        *nodes[0].inbox.heard.lock() = Some(heard);
+        *nodes[1].inbox.opened_at.lock() = 99;
+        let send = || nodes[from].send(nodes[to].id, 0);
+        eventually("it was tried some times", || {
+            send();
+            nodes[from].transport.metrics().link_failures.get() >= 3
+        })
+        .await;
+        assert!(nodes[to].inbox.numbers().is_empty());
+        assert_eq!(nodes[1].inbox.told.lock().first(), Some(&heard));
+
+        *nodes[1].inbox.opened_at.lock() = 100;
+        eventually("a sound disk is accepted", || {
+            send();
+            !nodes[to].inbox.numbers().is_empty()
+        })
+        .await;
+    }
+}

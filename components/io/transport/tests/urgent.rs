@@ -27,6 +27,8 @@ fn heartbeat(sent: u64) -> Signal {
         hears_you: true,
         needs_you: true,
         questions: Vec::new(),
+        synced_to: 0,
+        window_bytes: 0,
     };
     Signal { from: 1.into(), to: 2.into(), kind: SignalKind::Heartbeat(heartbeat) }
 }
@@ -63,7 +65,7 @@ async fn accept(listener: &TcpListener, purpose: u8) -> Raw {
 
 async fn welcome(listener: &TcpListener, purpose: u8, features: u64) -> Raw {
     let mut raw = accept(listener, purpose).await;
-    raw.say(&[framed(&Welcome { store_id: 2, instance: instance(2), features, kind: String::new() })]).await;
+    raw.say(&[framed(&Welcome { store_id: 2, instance: instance(2), features, ..Welcome::default() })]).await;
     raw
 }
 

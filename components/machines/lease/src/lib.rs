@@ -13,19 +13,26 @@
 //!   the promise does, even if both clocks are wrong by a tenth.
 //! - Y promises nothing to a store that does not hear Y (P9).
 //!
+//! The heartbeats carry two further facts about their sender. Its [`Position`] shows a disk that has gone back (R3), and
+//! its window bounds the catch-ups to it ([`Windows`], R8).
+//!
 //! This crate must never read a clock or send a message. The store hands in ticks, the time and the messages.
 //!
-//! Reading order: `promise`, `reach`, `signal`, `neighbours`, `clocks`. `tests/exhaustive.rs` tries all short
-//! schedules.
+//! Reading order: `promise`, `reach`, `signal`, `neighbours`, `clocks`, `position`, `window`.
+//! `tests/exhaustive.rs` tries all short schedules.
 
 mod clocks;
 mod neighbours;
+mod position;
 mod promise;
 mod reach;
 mod signal;
+mod window;
 
 pub use clocks::{Clocks, Reading, TOLERANCE_MS, Time};
 pub use neighbours::{Neighbours, Presence, Timing};
+pub use position::{Position, Positions};
 pub use promise::{Life, Promise, PromiseNumber, Support};
 pub use reach::{MAX_NAMED_STORES, Reach};
 pub use signal::{Denial, LivenessHeartbeat, LivenessResponse, MAX_QUESTIONS, Question, Readiness, Signal, SignalKind};
+pub use window::{Ticket, Urgency, Windows};

@@ -11,6 +11,7 @@ use types::{RegionId, StoreId, Uptime, planted};
 use crate::promise::{Life, Promise, PromiseNumber, Support};
 use crate::reach::Reach;
 use crate::signal::{LivenessHeartbeat, LivenessResponse, MAX_QUESTIONS, Question};
+use crate::window::Windows;
 
 /// After so many election timeouts without a write, the last writes say nothing about the disk.
 const WRITE_MEMORY_TIMEOUTS: u64 = 60;
@@ -103,6 +104,7 @@ pub struct Neighbours {
     reach: Mutex<Reach>,
     /// The ticks of the store's last two writes of the log, and the age of the process at the last one.
     log_writes: Mutex<([u32; 2], u64)>,
+    windows: Arc<Windows>,
 }
 
 impl Neighbours {
@@ -120,6 +122,7 @@ impl Neighbours {
             stores: Mutex::default(),
             reach: Mutex::default(),
             log_writes: Mutex::default(),
+            windows: Arc::default(),
         }
     }
 
@@ -132,6 +135,11 @@ impl Neighbours {
     /// This process.
     pub fn life(&self) -> Life {
         self.life
+    }
+
+    /// The windows for catch-ups to the neighbours (R8).
+    pub fn windows(&self) -> &Arc<Windows> {
+        &self.windows
     }
 
     /// The times of the protocol.
@@ -190,7 +198,7 @@ impl Neighbours {
     }
 
     /// The heartbeats to send now. `needed` are the other stores on which the regions of this store have members.
-    /// With `only_slow`, a neighbour with a quick disk gets none (P12).
+    /// With `only_slow`, a neighbour with a quick disk gets none (P12). The caller adds its position and its window.
     pub fn heartbeats(
         &self,
         only_slow: bool,
@@ -209,8 +217,16 @@ impl Neighbours {
             let hears_you = neighbour.heard_for > 0;
             planted!("deaf-store-beats", hears_you = true);
             let questions = std::mem::take(&mut neighbour.questions).into_values().collect();
-            let heartbeat =
-                LivenessHeartbeat { life: self.life, sent: now, hears_you, needs_you, questions, reach: self.reach() };
+            let heartbeat = LivenessHeartbeat {
+                life: self.life,
+                sent: now,
+                hears_you,
+                needs_you,
+                questions,
+                reach: self.reach(),
+                synced_to: 0,
+                window_bytes: 0,
+            };
             (needs_you || neighbour.needs_us).then_some((*store, heartbeat))
         };
         stores.iter_mut().filter(|(_, neighbour)| neighbour.is_slow || !only_slow).filter_map(heartbeat).collect()
@@ -227,6 +243,7 @@ impl Neighbours {
     /// Takes a heartbeat, and gives or renews the promise if the rules allow that. The caller adds the denials and its
     /// readiness.
     pub fn on_heartbeat(&self, from: StoreId, heartbeat: &LivenessHeartbeat) -> Option<LivenessResponse> {
+        self.windows.set_bytes(from, heartbeat.window_bytes);
         let mut stores = self.stores.lock();
         let neighbour = stores.entry(from).or_default();
         (neighbour.heard_for, neighbour.needs_us) = (self.timing.promise_ticks() / 2 + 1, heartbeat.needs_you);

@@ -18,6 +18,8 @@
 //! - A removed peer serves no requests and never campaigns. But it votes and acknowledges until a leader tells it that
 //!   the members no longer need it (D9).
 //! - A peer whose state is missing neither votes nor acknowledges, and asks for a snapshot (D10).
+//! - A peer that lacks entries which it has acknowledged stops its store (R3). A peer whose committed entries differ
+//!   from its leader's falls silent, and keeps its data (R4).
 //! - A peer that has fortified a leader neither votes nor campaigns until the leader's lease is over (P5).
 //! - After [`ApplySnapshot`], [`Destroy`] or [`Yielded`], a machine sends no promise and no request (D10, D11).
 //!
@@ -31,12 +33,12 @@
 //! | `contract` | the types that the driver sees | | |
 //! | `core` | identity, descriptor, raft's node and its storage | `Core` | |
 //! | `health` | which members answer, lag, or have a full disk | `EntrySpace` | `Health` |
-//! | `log` | writes and applies in progress; compaction, snapshots | `Log` | `LeaderLog` |
+//! | `log` | writes and applies in progress; compaction, snapshots | `Log` | `LeaderLog`, `Laggards` |
 //! | `election` | timeouts, restraint after a start, leader transfers | `Election` | `PreTransfer` |
 //! | `range` | splits, merges, the range guard, handovers | `Range` | `LeaderRange`, `Handover` |
 //! | `members` | changes of members, removal | `Members` | `LeaderMembers` |
 //! | `consistency` | comparing the replicas | `Consistency` | |
-//! | `recovery` | recovery-fenced and stranded peers | `Recovery` | |
+//! | `recovery` | recovery-fenced, stranded and diverged peers | `Recovery` | |
 //! | `lease` | fortification and the read lease | `Lease` | `LeaderLease` |
 //! | `requests` | writes and reads that wait | `Requests` | `LeaderRequests` |
 //! | `sleep` | which ticks the peer needs | `Sleep` | |

@@ -304,3 +304,47 @@ fn snapshots_that_are_not_for_this_peer() {
     assert!(cluster.trace.iter().any(|line| line.contains("does not want the snapshot at 7")), "{:?}", cluster.trace);
     assert!(!cluster.members[&FOLLOWER].region.as_ref().unwrap().has_ended());
 }
+
+/// One such message is only dropped: see `messages_to_a_follower`.
+#[test]
+fn a_leader_that_repeats_a_commit_beyond_the_log_stops_the_store() {
+    let mut cluster = settled();
+    let region = cluster.member(FOLLOWER).region.as_mut().unwrap();
+    let heartbeat = || Input::Message(Box::new(message(LEADER, FOLLOWER, MessageType::MsgHeartbeat, |m| m.commit = 8)));
+    let error = (0..20).find_map(|_| region.step(heartbeat(), &mut Vec::new()).err());
+    assert!(matches!(error, Some(region::RegionError::LostEntries { acknowledged: 8, last: 7, .. })), "{error:?}");
+}
+
+/// The follower has committed entry 7 of term 6. A leader of term 7 has an entry of its own there.
+#[test]
+fn a_peer_diverges_only_from_an_entry_that_its_leader_has_committed() {
+    for (commit, diverges) in [(6, false), (7, true)] {
+        let mut cluster = settled();
+        let conflict = message(3, FOLLOWER, MessageType::MsgAppend, |m| {
+            append(m, 6, 6, &[(7, 7)]);
+            (m.term, m.commit) = (7, commit);
+        });
+        (0..20).for_each(|_| cluster.round(FOLLOWER, vec![Input::Message(Box::new(conflict.clone()))]));
+        assert!(cluster.network.is_empty(), "the conflict is acknowledged: {:?}", cluster.network);
+        assert_eq!(cluster.member(FOLLOWER).region.as_ref().unwrap().waits().is_diverged, diverges);
+        let heartbeat = message(LEADER, FOLLOWER, MessageType::MsgHeartbeat, |_| ());
+        cluster.round(FOLLOWER, vec![Input::Message(Box::new(heartbeat))]);
+        assert_eq!(cluster.network.is_empty(), diverges, "only a diverged peer is silent");
+    }
+}
+
+#[test]
+fn a_snapshot_of_another_history_is_not_taken() {
+    let mut cluster = settled();
+    let descriptor = engine::meta::encode_descriptor(&cluster.region_of(FOLLOWER));
+    let snapshot = message(3, FOLLOWER, MessageType::MsgSnapshot, |m| {
+        m.term = 7;
+        m.mut_snapshot().data = descriptor;
+        let metadata = m.mut_snapshot().mut_metadata();
+        (metadata.index, metadata.term) = (7, 7);
+        metadata.mut_conf_state().set_voters(vec![1, 2, 3]);
+    });
+    (0..20).for_each(|_| cluster.round(FOLLOWER, vec![Input::Message(Box::new(snapshot.clone()))]));
+    let region = cluster.member(FOLLOWER).region.as_ref().unwrap();
+    assert!(region.waits().is_diverged && !region.has_ended());
+}

@@ -48,6 +48,22 @@ fn ident() -> StoreIdent {
 const TOLD: HeartbeatAnswer =
     HeartbeatAnswer { bounds: Bounds { ids: 4, timestamps_ms: 5 }, state: StoreState::Offline };
 
+/// A store whose position falls is given up (R3). So only synced writes may raise it.
+pub(super) fn check_position(fixture: &mut dyn super::LogFixture) {
+    let mut told = 0;
+    for _ in 0..3 {
+        let log = fixture.open();
+        let opened_at = log.synced_to();
+        assert!(opened_at >= told, "the position has fallen from {told} to {opened_at}");
+        write(&*log, vec![LogOp::PutTold(TOLD)]);
+        told = log.synced_to();
+        assert!(told > opened_at, "a synced write has not raised the position");
+        log.write(LogBatch { ops: vec![LogOp::PutTold(TOLD)] }, Durability::Buffered).unwrap();
+        assert_eq!(log.synced_to(), told, "a buffered write has raised the position");
+        super::drop_after_crash(log, || fixture.crash());
+    }
+}
+
 fn write_synced(log: &dyn LogEngine) {
     write(
         log,

@@ -92,6 +92,7 @@ pub struct StateCrashCheck {
 /// # Panics
 /// When a check fails.
 pub fn check_log(mut make: impl FnMut() -> Box<dyn LogFixture>) {
+    crash::check_position(&mut *make());
     for check in log::CHECKS.iter().chain(random::LOG_CHECKS) {
         println!("log engine: {}", check.name);
         let mut fixture = make();

@@ -1,5 +1,6 @@
 //! One store's disk, which outlives the engines that are opened on it.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -7,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use types::seed::Rng;
-use types::{InstanceId, KeyRange, StoreId};
+use types::{InstanceId, KeyRange, PeerId, RegionId, StoreId};
 
 use super::bad_table::{BadTable, TableFault};
 use super::fault::{Fault, FaultPoint, Faults};
@@ -75,6 +76,7 @@ pub(super) struct DiskContents {
     pub(super) files: Mutex<Files>,
     damage: Mutex<Option<Damage>>,
     pub(super) bad_table: BadTable,
+    diverged: Mutex<BTreeSet<(RegionId, PeerId)>>,
     pub(super) faults: Faults,
     pub(super) space: Space,
     pub(super) is_crowded: AtomicBool,
@@ -100,6 +102,7 @@ impl MemDisk {
             files: Mutex::default(),
             damage: Mutex::default(),
             bad_table: BadTable::default(),
+            diverged: Mutex::default(),
             faults: Faults::default(),
             space: Space::default(),
             is_crowded: AtomicBool::new(false),
@@ -108,6 +111,20 @@ impl MemDisk {
             start_compaction_bytes: AtomicU64::new(0),
         };
         Self { shared: Arc::new(shared) }
+    }
+
+    /// Another disk with what a power cut would leave of this one now, like a snapshot of a volume. It has no faults,
+    /// no marks, and no bound.
+    #[must_use]
+    pub fn duplicate(&self) -> Self {
+        let copy = Self::new(self.shared.options);
+        let log = self.shared.log.lock();
+        copy.shared.log.lock().clone_from(&log);
+        copy.shared.state.lock().clone_from(&self.shared.state.lock());
+        copy.shared.files.lock().clone_from(&self.shared.files.lock());
+        copy.shared.keeps_ends.store(self.shared.keeps_ends.load(Ordering::Acquire), Ordering::Release);
+        copy.crash_at(CrashPoint::OLDEST);
+        copy
     }
 
     /// Opens the log engine.
@@ -247,6 +264,11 @@ impl MemDisk {
         self.shared.log.lock().content().told()
     }
 
+    /// The peers that are marked as diverged (R4).
+    pub fn peek_diverged(&self) -> Vec<(RegionId, PeerId)> {
+        self.shared.diverged.lock().iter().copied().collect()
+    }
+
     /// Whether releases without system regions would refuse the disk.
     pub fn is_format_raised(&self) -> bool {
         self.shared.log.lock().is_format_raised
@@ -289,6 +311,15 @@ impl MemDisk {
 }
 
 impl Disk for MemDisk {
+    fn mark_diverged(&self, region: RegionId, peer: PeerId) -> std::io::Result<()> {
+        self.shared.diverged.lock().insert((region, peer));
+        Ok(())
+    }
+
+    fn is_diverged(&self, region: RegionId, peer: PeerId) -> bool {
+        self.shared.diverged.lock().contains(&(region, peer))
+    }
+
     fn space(&self) -> Option<DiskSpace> {
         self.shared.space.space()
     }

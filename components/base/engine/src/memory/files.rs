@@ -11,7 +11,7 @@ use super::space::Space;
 use crate::Result;
 
 /// Bytes without a name, as an inode is.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Content {
     bytes: Vec<u8>,
     /// How many of them a sync has made durable.
@@ -19,7 +19,7 @@ struct Content {
 }
 
 /// Contents, and the names that point to them now and after a crash.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Files {
     contents: BTreeMap<u64, Content>,
     names: BTreeMap<PathBuf, u64>,

@@ -18,13 +18,15 @@ use crate::{
 };
 
 /// The log engine's part of a disk.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct LogDisk {
     content: LogContent,
     /// Each write that no sync covers yet, with the content that the write replaced, the oldest first.
     unsynced: VecDeque<Unsynced>,
     /// The number of the newest write that did not wait for a sync of its own.
     written: u64,
+    /// The syncs since the disk was new.
+    syncs: u64,
     /// The first failure of a write or sync.
     poison: Option<String>,
     /// What the last crash left behind the content.
@@ -39,6 +41,7 @@ pub(super) struct LogDisk {
     statistics: LogStatistics,
 }
 
+#[derive(Clone)]
 struct Unsynced {
     number: u64,
     write: UnsyncedWrite,
@@ -142,6 +145,7 @@ impl LogDisk {
         while self.unsynced.front().is_some_and(|unsynced| unsynced.number <= write) {
             self.unsynced.pop_front();
         }
+        self.syncs += 1;
         self.statistics.syncs += 1;
         self.has_durable = true;
     }
@@ -232,6 +236,10 @@ impl LogEngine for MemLogEngine {
             Durability::Synced => self.sync(write),
             Durability::Buffered => Ok(()),
         }
+    }
+
+    fn synced_to(&self) -> u64 {
+        self.process.shared.log.lock().syncs
     }
 
     fn ident(&self) -> Result<Option<StoreIdent>> {

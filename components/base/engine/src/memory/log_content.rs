@@ -120,7 +120,7 @@ impl RegionRecord {
 }
 
 /// The newest values of what one batch changed, as they were before it.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Undo {
     ident: Option<Option<StoreIdent>>,
     instances: BTreeMap<StoreId, Option<InstanceId>>,
@@ -131,7 +131,7 @@ pub(super) struct Undo {
 }
 
 /// All regions' logs.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct LogContent {
     ident: Option<StoreIdent>,
     instances: BTreeMap<StoreId, InstanceId>,

@@ -64,6 +64,7 @@ impl Moment {
 }
 
 /// Keys of one column family that became durable at once.
+#[derive(Clone)]
 struct Ingested {
     family: Family,
     pairs: Vec<Pair>,
@@ -82,6 +83,7 @@ impl Ingested {
     }
 }
 
+#[derive(Clone)]
 enum Event {
     /// Lost by a crash, unless all batches before it and itself survive.
     Batch(StateBatch),
@@ -90,7 +92,7 @@ enum Event {
 }
 
 /// The state engine's part of a disk.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct StateContent {
     /// What the last flush wrote.
     flushed: Moment,

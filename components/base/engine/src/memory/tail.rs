@@ -14,7 +14,7 @@ pub(super) struct UnsyncedWrite {
 }
 
 /// The end of a log that was not opened since the power went. The next opening cuts it off (D15).
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Tail {
     /// How much is left of the write that is not whole; zero when there is none.
     part_bytes: u64,

@@ -36,6 +36,9 @@ pub struct Hello {
     /// The kind of the sender's cluster, as far as it knows; empty for raw. Stores of two kinds are refused (T21).
     #[prost(string, tag = "7")]
     pub kind: ::prost::alloc::string::String,
+    /// What the sender has last heard of the receiver's log. A receiver that has opened below it stops (R3).
+    #[prost(message, optional, tag = "8")]
+    pub heard: ::core::option::Option<Position>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Welcome {
@@ -48,6 +51,22 @@ pub struct Welcome {
     pub features: u64,
     #[prost(string, tag = "4")]
     pub kind: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "5")]
+    pub heard: ::core::option::Option<Position>,
+}
+/// How far the log of a store was on disk, by its last liveness heartbeat.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Position {
+    #[prost(uint64, tag = "1")]
+    pub instance: u64,
+    /// The process that has sent the heartbeat.
+    #[prost(fixed64, tag = "2")]
+    pub life: u64,
+    #[prost(uint64, tag = "3")]
+    pub synced_to: u64,
+    /// For how long that process has been heard.
+    #[prost(uint64, tag = "4")]
+    pub known_for_nanos: u64,
 }
 /// A question, or the answer to the one with the same number. What is asked is the callers' own.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -95,6 +114,12 @@ pub struct Beat {
     /// Whether the sender's calls to the coordinator fail.
     #[prost(bool, tag = "8")]
     pub lacks_coordinator: bool,
+    /// How far the sender's log is on disk (R3).
+    #[prost(uint64, tag = "9")]
+    pub synced_to: u64,
+    /// How many bytes of catch-ups the receiver may have on their way to the sender (R8).
+    #[prost(uint64, tag = "10")]
+    pub window_bytes: u64,
 }
 /// The response to a liveness heartbeat, with the heartbeat's life and time.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -39,10 +39,12 @@ impl Store {
             // Then no two batches on their way to the log engine have a region in common (D19).
             config.region.capacities.unwritten_readies = 1;
         }
+        // Before the restart writes: its writes could make up for lost ones (R3).
+        let opened_at = engines.log.synced_to();
         let Recovered { ident, peers, claims, ends, next_snapshot } = recover(&engines, &outside.logger)?;
         fail_point!("open-recovered");
         let env = Env::new(ident, config, engines, outside, replay_targets(&peers));
-        let parts = StoreParts::new(env, Claims::new(claims).knowing(ends), next_snapshot)?;
+        let parts = StoreParts::new(env, Claims::new(claims).knowing(ends), next_snapshot, opened_at)?;
         let env = &parts.env;
         // Before any region takes a write (D18).
         parts.disk.begin_pass();

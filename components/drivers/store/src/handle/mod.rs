@@ -9,6 +9,7 @@ mod expiry;
 mod layers;
 mod links;
 mod network;
+mod positions;
 mod reads;
 mod records;
 mod recovery;

@@ -167,6 +167,13 @@ impl Lifecycle {
             ConsistencyEffect::Quarantined(range) => {
                 self.claims.quarantine(&range).into_iter().for_each(|region| self.tell(region, RangeInput::Quarantine));
             }
+            ConsistencyEffect::Diverged { region, peer } => {
+                // The peer has changed nothing. So after a crash before this write it meets the same conflict again.
+                if let Err(error) = self.env.engines.disk.mark_diverged(region, peer) {
+                    slog::error!(self.env.logger, "the file DIVERGED is not written: copy the data directory before the next start";
+                        "region_id" => region.0, "error" => %error);
+                }
+            }
             ConsistencyEffect::Inconsistent(inconsistency) => {
                 self.env.metrics.inconsistent_regions.inc();
                 self.env.observer.replicas_differ(&inconsistency);

@@ -98,6 +98,9 @@ impl Lifecycle {
         if self.recovery_fences().cover(region.descriptor()) {
             region.begin_recovery_fenced();
         }
+        if self.env.engines.disk.is_diverged(id, peer.id) {
+            region.begin_diverged();
+        }
         region.join(Arc::clone(self.liveness.neighbours()), fortification);
         let descriptor = Arc::clone(region.descriptor());
         let applier = RegionApplier::new(Arc::clone(&descriptor), peer.id, apply_state).with_freeze(freeze);

@@ -6,12 +6,12 @@
 
 use std::time::Duration;
 
-use lease::{Denial, Question, Signal, SignalKind};
+use lease::{Denial, LivenessHeartbeat, Question, Signal, SignalKind};
 use region::{Input, LeaseInput, Role};
 use slog::info;
 use types::planted;
 
-use super::Liveness;
+use super::{Liveness, window_bytes};
 
 /// The sweep comes to each region at least once in this time.
 const SWEEP_PERIOD: Duration = Duration::from_secs(300);
@@ -50,8 +50,13 @@ impl Liveness {
         let mut needed = self.regions.table().hosts();
         needed.extend(self.expiry.switch.missing());
         needed.remove(&from);
+        let window_bytes = window_bytes(&self.env, needed.len());
+        // A store of an earlier release tells no window. It probably has the same settings.
+        self.neighbours.windows().set_default_bytes(window_bytes);
+        let synced_to = self.env.engines.log.synced_to();
         // The clock is read before any heartbeat leaves (P3).
         for (to, heartbeat) in self.neighbours.heartbeats(only_slow, &needed, self.env.clock.uptime()) {
+            let heartbeat = LivenessHeartbeat { synced_to, window_bytes, ..heartbeat };
             let knows_liveness = self.env.outbox.signal(Signal { from, to, kind: SignalKind::Heartbeat(heartbeat) });
             self.neighbours.set_knows_liveness(to, knows_liveness);
         }
@@ -85,6 +90,7 @@ impl Liveness {
         }
         match kind {
             SignalKind::Heartbeat(heartbeat) => {
+                self.positions.note(from, &heartbeat, self.env.clock.uptime());
                 if let Some(mut response) = self.neighbours.on_heartbeat(from, &heartbeat) {
                     response.denials =
                         heartbeat.questions.iter().filter_map(|question| self.answer(question)).collect();

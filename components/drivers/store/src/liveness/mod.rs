@@ -12,9 +12,9 @@ mod watchdog;
 
 use std::sync::Arc;
 
-use lease::{Life, Neighbours, Timing};
+use lease::{Life, Neighbours, Positions, Timing};
 use parking_lot::Mutex;
-use region::{Input, LeaseEffect, Pace};
+use region::{Input, LeaseEffect, Pace, StoreInput};
 use types::RegionId;
 
 use self::delays::Delays;
@@ -33,6 +33,7 @@ pub(crate) struct Liveness {
     router: Arc<Router>,
     expiry: Arc<Expiry>,
     neighbours: Arc<Neighbours>,
+    positions: Positions,
     ticks: Ticks,
     delays: Delays,
     /// The region at which the sweep over all regions has stopped (Q4).
@@ -40,18 +41,28 @@ pub(crate) struct Liveness {
 }
 
 impl Liveness {
-    pub(crate) fn new(env: &Arc<Env>, regions: &Arc<Regions>, router: &Arc<Router>, expiry: &Arc<Expiry>) -> Self {
+    pub(crate) fn new(
+        env: &Arc<Env>,
+        regions: &Arc<Regions>,
+        router: &Arc<Router>,
+        expiry: &Arc<Expiry>,
+        opened_at: u64,
+    ) -> Self {
         let config = &env.config.region;
         let now = env.clock.uptime();
         // The time is for drivers that give each start the same seed.
         let life = Life(config.seed.hash(&[env.ident.instance.0, now.0]));
         let timing = Timing { tick: env.config.tick, election_ticks: config.election_ticks };
+        let neighbours = Neighbours::new(life, timing).asking_at_most(config.capacities.liveness_questions);
+        // Until the first heartbeats: a region has two other members, as a rule.
+        neighbours.windows().set_default_bytes(window_bytes(env, 2));
         Self {
             env: Arc::clone(env),
             regions: Arc::clone(regions),
             router: Arc::clone(router),
             expiry: Arc::clone(expiry),
-            neighbours: Arc::new(Neighbours::new(life, timing).asking_at_most(config.capacities.liveness_questions)),
+            neighbours: Arc::new(neighbours),
+            positions: Positions::new(env.ident.instance, life, opened_at, now),
             ticks: Ticks::new(&config.capacities),
             delays: Delays::default(),
             swept: Mutex::default(),
@@ -61,6 +72,18 @@ impl Liveness {
     /// The promises between this store and the others.
     pub(crate) fn neighbours(&self) -> &Arc<Neighbours> {
         &self.neighbours
+    }
+
+    /// How far the logs of this store and of the others were on disk (R3).
+    pub(crate) fn positions(&self) -> &Positions {
+        &self.positions
+    }
+
+    /// Wakes the regions whose catch-ups may go on (R8).
+    pub(crate) fn wake_granted(&self) {
+        for region in self.neighbours.windows().take_granted() {
+            self.router.force_send(region, Input::Store(StoreInput::WindowOpen));
+        }
     }
 
     /// Carries out an effect of a region's lease.
@@ -81,6 +104,8 @@ impl Liveness {
             // Raft heartbeats of a stuck store would keep the other stores from taking over (P8).
             return;
         }
+        // A window also opens outside of a round: a heartbeat widens it, or a peer is removed.
+        self.wake_granted();
         // The peers of a young store can only wait (P6). They count the missed ticks later.
         let config = &self.env.config.region;
         let raft = self.router.raft();
@@ -111,4 +136,10 @@ impl Liveness {
     pub(crate) fn note_writes(&self) {
         self.ticks.note_writes();
     }
+}
+
+/// The window that each of so many stores has for its catch-ups to this one (R8). The other half of the bound is for new
+/// writes, and for entries that wait for apply.
+fn window_bytes(env: &Env, senders: usize) -> u64 {
+    (env.config.max_unwritten_bytes / 2 / senders.max(1) as u64).max(1)
 }

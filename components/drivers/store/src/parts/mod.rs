@@ -47,14 +47,15 @@ pub(crate) struct StoreParts {
 }
 
 impl StoreParts {
-    /// The parts of a store without peers. `claims` and `next_snapshot` come from the restart.
-    pub(crate) fn new(env: Env, claims: Claims, next_snapshot: u64) -> Result<Self, StoreError> {
+    /// The parts of a store without peers. `claims` and `next_snapshot` come from the restart, which has found the log
+    /// synced up to `opened_at`.
+    pub(crate) fn new(env: Env, claims: Claims, next_snapshot: u64, opened_at: u64) -> Result<Self, StoreError> {
         let env = Arc::new(env);
         let regions = Arc::new(Regions::new(&env));
         let router = Arc::new(Router::new(&env, &regions));
         let repair = Arc::new(Repair::new(&env, &regions, &router));
         let expiry = Arc::new(Expiry::new(&env, &regions)?);
-        let liveness = Arc::new(Liveness::new(&env, &regions, &router, &expiry));
+        let liveness = Arc::new(Liveness::new(&env, &regions, &router, &expiry, opened_at));
         let disk = Arc::new(DiskWatch::new(&env, &liveness));
         let watermark = Arc::new(Watermark::new(env.config.max_deferred_deletions));
         let instances = Arc::new(Instances::new(env.engines.log.instances()?));

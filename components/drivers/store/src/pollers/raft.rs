@@ -398,6 +398,7 @@ impl Handler<RaftActor> for RaftPoller {
                 self.liveness.order_tick(actor.id(), pace);
             }
         }
+        self.liveness.wake_granted();
         self.watched.set_busy(false);
         self.env.metrics.raft_round_duration.observe(self.env.clock.now().since(self.started).as_secs_f64());
     }

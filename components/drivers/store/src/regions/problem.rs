@@ -28,6 +28,9 @@ pub enum RegionProblem {
     Lagging,
     /// The peer is a voter that does not lead, and has applied none of its waiting entries for five seconds.
     Behind,
+    /// The peer's committed entries differ from its leader's. It keeps its data and is silent, until a person decides
+    /// (R4).
+    Diverged,
 }
 
 /// Why a peer applies nothing.
@@ -52,7 +55,9 @@ impl Stopwatch {
         self.halt = halt.map(|halt| self.halt.filter(|(known, _)| *known == halt).unwrap_or((halt, now)));
         self.lag = waits.has_lagging_voter.then(|| self.lag.unwrap_or(now));
         let halted = self.halt.map_or(Duration::ZERO, |(_, since)| now.since(since));
-        if !waits.leads {
+        if waits.is_diverged {
+            Some(RegionProblem::Diverged)
+        } else if !waits.leads {
             (!waits.is_frozen && halted >= STANDS_STILL_AFTER).then_some(RegionProblem::Behind)
         } else if halted >= STANDS_STILL_AFTER {
             Some(if waits.is_frozen { RegionProblem::Frozen } else { RegionProblem::Stalled })

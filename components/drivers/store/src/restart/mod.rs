@@ -8,7 +8,7 @@ pub mod survey;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use engine::{ApplyState, Birth, Durability, Lifecycle, LogBatch, RegionLog, StoreIdent, meta};
+use engine::{ApplyState, Birth, Damage, DamageKind, Durability, Lifecycle, LogBatch, RegionLog, StoreIdent, meta};
 use region::Restored;
 use slog::Logger;
 use types::{End, Generation, LogIndex, PeerId, RegionDescriptor, RegionId, planted};
@@ -37,6 +37,9 @@ pub(crate) fn recover(engines: &Engines, logger: &Logger) -> Result<Recovered, S
     let ident = read_ident(engines)?;
     if engines.disk.is_banned() {
         return Err(StoreError::Banned { store: ident.store });
+    }
+    if let Some(Damage { kind: DamageKind::WentBack, cause }) = engines.disk.damage() {
+        return Err(StoreError::WentBack { store: ident.store, cause });
     }
     // First: an interrupted snapshot or removal leaves engines that seem to contradict each other (D8).
     let finished = finish(engines, logger)?;

@@ -205,6 +205,10 @@ impl LogEngine for RocksLogEngine {
         if frees_space { self.flush() } else { Ok(()) }
     }
 
+    fn synced_to(&self) -> u64 {
+        self.synced_to.load(Ordering::Acquire)
+    }
+
     fn ident(&self) -> Result<Option<StoreIdent>> {
         self.get(&IDENT_KEY)?.map(|bytes| decoded(StoreIdent::decode(&bytes))).transpose()
     }

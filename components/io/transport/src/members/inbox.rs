@@ -10,7 +10,7 @@ use node::serve::request::{RegionResponse, execute};
 use region::RegionMessage;
 use runtime::clock::Clock;
 use snapshot::{Received, Reception, Refusal, Transfer};
-use store::Signal;
+use store::{Position, Signal};
 use types::limits::MAX_APPEND_BYTES;
 use types::{ClusterId, ClusterKind, InstanceId, Instant, RequestError, Responder, StoreId};
 
@@ -108,6 +108,14 @@ impl Receiver for Inbox {
 
     fn banned_by(&self, other: StoreId) {
         self.member.store().hear_of_ban(other);
+    }
+
+    fn position_of(&self, other: StoreId) -> Option<Position> {
+        self.member.store().position_of(other)
+    }
+
+    fn check_position(&self, by: StoreId, told: &Position) -> bool {
+        self.member.store().check_position(by, told)
     }
 
     fn unreachable(&self, store: StoreId) {

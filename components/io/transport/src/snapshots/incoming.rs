@@ -90,7 +90,7 @@ impl SnapshotTransport for InboundSnapshots {
         let from = self.handshakes.begin(&remote, first).await?;
         let (answers, outgoing) = mpsc::channel(ANSWERS_IN_FLIGHT);
         // The channel was just made, so there is space and a receiver.
-        let _ = answers.try_send(Ok(SnapshotAnswer { kind: Some(Kind::Welcome(self.handshakes.welcome())) }));
+        let _ = answers.try_send(Ok(SnapshotAnswer { kind: Some(Kind::Welcome(self.handshakes.welcome(from))) }));
         tokio::spawn(self.incoming(from, frames.boxed(), answers, permit).run());
         Ok(Response::new(Box::pin(ReceiverStream::new(outgoing))))
     }

@@ -71,6 +71,11 @@ pub struct Inbox {
     /// What the transport logged as errors.
     pub errors: Mutex<Vec<String>>,
     pub kind: Mutex<ClusterKind>,
+    /// What this store has heard of any other store's log, and where its own log has opened.
+    pub heard: Mutex<Option<lease::Position>>,
+    pub opened_at: Mutex<u64>,
+    /// What it was told of its own log.
+    pub told: Mutex<Vec<lease::Position>>,
     /// Set for a store that takes snapshots.
     snapshots: OnceLock<Snapshots>,
 }
@@ -93,6 +98,15 @@ impl Receiver for Inbox {
 
     fn signal(&self, signal: Signal) {
         self.signals.lock().push(signal);
+    }
+
+    fn position_of(&self, _: StoreId) -> Option<lease::Position> {
+        *self.heard.lock()
+    }
+
+    fn check_position(&self, _: StoreId, told: &lease::Position) -> bool {
+        self.told.lock().push(*told);
+        told.synced_to <= *self.opened_at.lock()
     }
 
     fn unreachable(&self, store: StoreId) {
@@ -294,6 +308,7 @@ pub fn hello(from: u64, to: u64) -> Hello {
         version: 1,
         features: 0,
         kind: String::new(),
+        heard: None,
     }
 }
 

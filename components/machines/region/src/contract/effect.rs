@@ -87,6 +87,14 @@ pub enum ConsistencyEffect {
     Quarantined(KeyRange),
     /// Replicas differ. Report it with region, range and stores, and stop serving the minority's data.
     Inconsistent(Inconsistency),
+    /// The peer has another history than its leader, and has fallen silent. Record that durably: each later machine of
+    /// the peer must [begin diverged](crate::Region::begin_diverged) (R4).
+    Diverged {
+        /// The region.
+        region: RegionId,
+        /// The peer.
+        peer: PeerId,
+    },
 }
 
 /// A write to the log engine. A region's writes must become durable in the order of these effects (D1). The driver then

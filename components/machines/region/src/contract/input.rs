@@ -92,6 +92,8 @@ pub enum StoreInput {
         /// The size on disk.
         bytes: u64,
     },
+    /// A ticket for a catch-up was granted after a wait (R8).
+    WindowOpen,
     /// The transport could not deliver to a member.
     Unreachable {
         /// The member.

@@ -103,6 +103,16 @@ pub enum RegionError {
         /// The reason.
         cause: String,
     },
+    /// The disk has gone back. The driver must record that, and the store must never run again (R3).
+    #[error("its replica of region {region} has acknowledged entry {acknowledged}, and its log ends at entry {last}")]
+    LostEntries {
+        /// The region.
+        region: u64,
+        /// An entry that the leader knows to be durable here.
+        acknowledged: u64,
+        /// The end of the log.
+        last: u64,
+    },
 }
 
 impl Input {

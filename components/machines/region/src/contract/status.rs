@@ -80,6 +80,8 @@ pub struct Waits {
     pub leads: bool,
     /// Whether the region is frozen for a merge.
     pub is_frozen: bool,
+    /// Whether the peer has another history than its leader, and waits for a person (R4).
+    pub is_diverged: bool,
     /// Whether the peer has applied no entry of its present term.
     pub is_new_in_term: bool,
     /// The applied index, while a leader or a voter has writes that are not applied, or lacks its state.

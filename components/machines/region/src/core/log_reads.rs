@@ -1,34 +1,22 @@
-//! Reads of the log for members that are behind.
+//! Old entries for members that are behind.
 //!
-//! Raft reads a follower's next entries on the thread that steps the region. If the entries are no longer in the cache,
-//! they are in the log engine, and all regions of the poller would wait for the disk (V5). So raft gets the answer that
-//! the entries are not available yet. A worker reads them, and then raft asks again.
+//! Raft reads a follower's next entries on the thread that steps the region, and as many as the follower may have on
+//! their way. But all regions of the poller would wait for the disk (V5), and all regions together would send more than
+//! the follower's store takes (R8). So raft gets the answer that the entries are not available yet. `log::laggards`
+//! brings them piece by piece.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
-use engine::{EngineError, Entry};
-use raft::{GetEntriesContext, StateRole};
-use types::{LogIndex, Term};
+use engine::Entry;
+use types::{LogIndex, PeerId};
 
 use super::Core;
-use crate::contract::{Effect, ReadLog, RegionError};
+use crate::contract::ReadLog;
 
-/// Most questions of raft that wait for a piece. Raft repeats a further one at the answer to the next heartbeat.
-const MAX_WAITING: usize = 16;
-
-/// A piece of the log that raft wants.
-#[derive(Debug)]
-struct Wanted {
-    high: LogIndex,
-    max_bytes: u64,
-    is_ordered: bool,
-    waiting: Vec<GetEntriesContext>,
-}
-
-/// The pieces that raft wants, by their first index, and the one that has come.
+/// The first indexes of the pieces that raft wants, and the piece that raft may take now.
 #[derive(Debug, Default)]
 pub(super) struct Pieces {
-    wanted: BTreeMap<LogIndex, Wanted>,
+    pub(super) wanted: BTreeSet<LogIndex>,
     here: Vec<Entry>,
 }
 
@@ -38,57 +26,39 @@ impl Pieces {
         self.here.first().filter(|first| first.index == low.0)?;
         Some(self.here.iter().take_while(|entry| entry.index < high.0).cloned().collect())
     }
-
-    /// Raft wants a piece and waits for it. While raft takes a piece the next one is not ordered: raft asks for that
-    /// one at the member's answer, so that no more is on its way than the member takes.
-    pub(super) fn want(&mut self, low: LogIndex, high: LogIndex, max_bytes: u64, context: GetEntriesContext) {
-        if !self.here.is_empty() {
-            return;
-        }
-        let new = || Wanted { high, max_bytes, is_ordered: false, waiting: Vec::new() };
-        let waiting = &mut self.wanted.entry(low).or_insert_with(new).waiting;
-        if waiting.len() < MAX_WAITING {
-            waiting.push(context);
-        }
-    }
 }
 
 impl Core {
-    /// Orders the pieces that raft has asked for.
-    pub(crate) fn order_log_reads(&mut self, effects: &mut Vec<Effect>) {
-        let region = self.descriptor.id;
-        let peer = self.peer.id;
-        let generation = self.generation;
-        let term = Term(self.node.raft.term);
-        let pieces = self.node.mut_store().pieces.get_mut();
-        for (low, wanted) in pieces.wanted.iter_mut().filter(|(_, wanted)| !wanted.is_ordered) {
-            wanted.is_ordered = true;
-            let low = *low;
-            let high = wanted.high;
-            let max_bytes = wanted.max_bytes;
-            effects.push(Effect::ReadLog(ReadLog { region, peer, generation, term, low, high, max_bytes }));
-        }
+    /// Whether raft has asked for a piece in vain.
+    pub(crate) fn wants_pieces(&mut self) -> bool {
+        !self.node.mut_store().pieces.get_mut().wanted.is_empty()
     }
 
-    /// A piece has come: none when the log is compacted so far, or no worker had time to read.
-    pub(crate) fn on_log_read(
-        &mut self,
-        term: Term,
-        low: LogIndex,
-        read: Result<Vec<Entry>, EngineError>,
-    ) -> Result<(), RegionError> {
-        let pieces = self.node.mut_store().pieces.get_mut();
-        let Some(Wanted { waiting, .. }) = pieces.wanted.remove(&low) else { return Ok(()) };
-        let entries = read?;
-        // A leader's log is the same for a whole term. Before and after that term other leaders may have replaced these
-        // entries.
-        let is_sound = self.node.raft.term == term.0 && self.node.raft.state == StateRole::Leader;
-        if !is_sound || entries.is_empty() {
-            return Ok(());
+    /// The first indexes of those pieces.
+    pub(crate) fn take_wanted_pieces(&mut self) -> BTreeSet<LogIndex> {
+        std::mem::take(&mut self.node.mut_store().pieces.get_mut().wanted)
+    }
+
+    /// The piece that begins at an index, or the order to read it. The piece is empty if raft needs none: the entries
+    /// are compacted, or raft still holds them itself.
+    pub(crate) fn piece(&self, low: LogIndex, max_bytes: u64) -> Result<Vec<Entry>, ReadLog> {
+        let storage = self.storage();
+        let end = LogIndex(self.node.raft.raft_log.unstable.offset);
+        if low <= storage.apply_state().truncated || low >= end {
+            return Ok(Vec::new());
         }
+        let high = storage.cached_from(end);
+        if low >= high {
+            return Ok(storage.slice(low, end, max_bytes));
+        }
+        let (region, peer, generation) = (self.descriptor.id, self.peer.id, self.generation);
+        Err(ReadLog { region, peer, generation, term: self.term(), low, high, max_bytes })
+    }
+
+    /// Lets raft send a member one append, for which it may take these entries.
+    pub(crate) fn send_piece(&mut self, member: PeerId, entries: Vec<Entry>) {
         self.node.mut_store().pieces.get_mut().here = entries;
-        waiting.into_iter().for_each(|context| self.node.on_entries_fetched(context));
+        self.node.raft.send_append(member.0);
         self.node.mut_store().pieces.get_mut().here = Vec::new();
-        Ok(())
     }
 }

@@ -24,6 +24,7 @@ use types::{Generation, LogIndex, Peer, PeerId, RegionDescriptor, RegionId, Stor
 
 pub(crate) use self::entries::{absorbed_by, is_split, must_record_commit};
 use self::library_log::library_logger;
+pub(crate) use self::progress::PROBE_PARTS;
 pub(crate) use self::soft_state::SoftState;
 use self::storage::LogStore;
 pub(crate) use self::storage::{CommittedReads, PIECE_BYTES, conf_state, from_raft_hard_state};

@@ -7,7 +7,7 @@ use types::{LogIndex, PeerId};
 use super::Core;
 
 /// A probe carries at most this part of the bytes of an append: 4 KiB by default.
-const PROBE_PARTS: u64 = 256;
+pub(crate) const PROBE_PARTS: u64 = 256;
 
 impl Core {
     pub(crate) fn progress(&self, member: PeerId) -> Option<&Progress> {

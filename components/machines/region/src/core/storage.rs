@@ -9,10 +9,10 @@ use raft::eraftpb::{ConfState, EntryType, HardState as RaftHardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use types::{LogIndex, PeerId, PeerRole, RegionDescriptor, RegionId, Term};
 
-use super::absorbed_by;
 use super::cache::EntryCache;
 use super::log_reads::Pieces;
-use crate::contract::entry_bytes;
+use super::{PROBE_PARTS, absorbed_by};
+use crate::contract::{entries_bytes, entry_bytes};
 
 /// Bytes of log that are read at a time while a long range of the log is searched.
 pub(crate) const PIECE_BYTES: u64 = 1 << 20;
@@ -50,14 +50,12 @@ pub(crate) struct LogStore {
     free_to: LogIndex,
     /// The entry at which the last ready ended for that reason.
     held: Cell<Option<LogIndex>>,
-    /// Bytes of entries that were read for appends since the last ready.
-    sending: Cell<u64>,
     failure: Cell<Option<EngineError>>,
     /// Snapshots that raft may send, by receiver.
     offered: BTreeMap<PeerId, Snapshot>,
     /// Receivers for which raft found none, and the index that it must not be older than.
     wanted: RefCell<BTreeMap<PeerId, LogIndex>>,
-    /// What a worker reads for members that are behind the cache.
+    /// Old entries for members that are behind.
     pub(super) pieces: RefCell<Pieces>,
 }
 
@@ -83,7 +81,6 @@ impl LogStore {
             committed_reads: CommittedReads::FindChanges,
             free_to: LogIndex(0),
             held: Cell::new(None),
-            sending: Cell::new(0),
             failure: Cell::new(None),
             offered: BTreeMap::new(),
             wanted: RefCell::default(),
@@ -144,11 +141,6 @@ impl LogStore {
             entries.truncate(at);
         }
         entries
-    }
-
-    /// A ready has taken the appends with it: as many may be read again.
-    pub(crate) fn appends_left(&self) {
-        self.sending.set(0);
     }
 
     pub(crate) fn prefetch(&self) {
@@ -223,13 +215,13 @@ impl LogStore {
     }
 
     /// The first index up to which the log lies in the engine alone.
-    fn cached_from(&self, high: LogIndex) -> LogIndex {
+    pub(super) fn cached_from(&self, high: LogIndex) -> LogIndex {
         self.cache.first().unwrap_or(high).min(high)
     }
 
     /// Entries from both sides of the cache's beginning: as many as `max_bytes` allow, and at least one; none after a
     /// failure.
-    fn slice(&self, low: LogIndex, high: LogIndex, max_bytes: u64) -> Vec<Entry> {
+    pub(super) fn slice(&self, low: LogIndex, high: LogIndex, max_bytes: u64) -> Vec<Entry> {
         let mut entries = Vec::new();
         let mut bytes = 0;
         let cached_from = self.cached_from(high);
@@ -254,6 +246,13 @@ impl LogStore {
             entries.push(entry.clone());
         }
         entries
+    }
+
+    /// All of these entries, if they are cached and small. A member that is only a moment behind waits for no window
+    /// (R8).
+    fn small_rest(&self, low: LogIndex, high: LogIndex, max_bytes: u64) -> Option<Vec<Entry>> {
+        let entries = (low >= self.cached_from(high)).then(|| self.slice(low, high, max_bytes))?;
+        (entries.len() as u64 == high.0 - low.0 && entries_bytes(&entries) <= max_bytes).then_some(entries)
     }
 
     /// The changes of members in a range of the log, which is read piece by piece; those before a failure.
@@ -296,22 +295,11 @@ impl Storage for LogStore {
                 CommittedReads::FindChanges => self.changes_of_members(low, high),
             });
         }
-        let cached_from = self.cached_from(high);
-        if low < cached_from {
-            let mut pieces = self.pieces.borrow_mut();
-            return pieces.find(low, cached_from).ok_or_else(|| {
-                pieces.want(low, cached_from, max_bytes, context);
-                StorageError::LogTemporarilyUnavailable.into()
-            });
-        }
-        // Raft would take all that a follower lacks at once, up to its window of messages, whenever that follower
-        // answers. What is withheld it asks for again at the next answer, or at the answer to the next heartbeat.
-        if self.sending.get() >= max_bytes {
-            return Err(StorageError::LogTemporarilyUnavailable.into());
-        }
-        let entries = self.slice(low, high, max_bytes);
-        self.sending.set(self.sending.get() + entries.iter().map(entry_bytes).sum::<u64>());
-        Ok(entries)
+        let mut pieces = self.pieces.borrow_mut();
+        pieces.find(low, high).or_else(|| self.small_rest(low, high, max_bytes / PROBE_PARTS)).ok_or_else(|| {
+            pieces.wanted.insert(low);
+            StorageError::LogTemporarilyUnavailable.into()
+        })
     }
 
     fn term(&self, index: u64) -> raft::Result<u64> {

@@ -8,6 +8,7 @@
 mod applies;
 mod compaction;
 pub(crate) mod install;
+mod laggards;
 mod persists;
 mod snapshots;
 
@@ -20,6 +21,7 @@ use types::{LogIndex, PeerId, ReadyNumber, Term, planted};
 
 use self::applies::Applies;
 use self::compaction::CatchUp;
+pub(crate) use self::laggards::Laggards;
 use self::persists::Persists;
 use self::snapshots::Outgoing;
 use crate::contract::{RegionError, Restored, entries_bytes};
@@ -131,7 +133,6 @@ impl Log {
         core.storage_mut().set_committed_reads(purpose);
         let ready = core.node_mut().ready();
         core.storage_mut().set_committed_reads(CommittedReads::FindChanges);
-        core.storage().appends_left();
         // Before any use of the ready: after a failed read, raft has built it from a false answer.
         core.check_storage()?;
         if let Some(index) = core.storage().take_held() {

@@ -29,6 +29,7 @@ impl Region {
             if let Some(snapshot) = snapshot {
                 install::decline(&self.core, message.from, &snapshot, effects);
             }
+            self.on_dropped(&message.raft, reason, effects)?;
             self.members.ask_if_replaced(&self.core, &message, effects);
             return self.on_non_member(&message, None, effects);
         }

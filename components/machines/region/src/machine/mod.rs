@@ -6,6 +6,7 @@
 
 mod consistency;
 mod handover;
+mod histories;
 mod lease;
 mod members;
 mod merges;
@@ -34,7 +35,7 @@ use crate::core::Core;
 use crate::election::{Election, PreTransfer};
 use crate::health::{EntrySpace, Health};
 use crate::lease::{LeaderLease, Lease};
-use crate::log::{LeaderLog, Log};
+use crate::log::{Laggards, LeaderLog, Log};
 use crate::members::{LeaderMembers, Members};
 use crate::range::{Handover, LeaderRange, Range};
 use crate::recovery::Recovery;
@@ -62,6 +63,7 @@ pub struct Region {
 struct Leader {
     health: Health,
     log: LeaderLog,
+    laggards: Laggards,
     range: LeaderRange,
     members: LeaderMembers,
     lease: LeaderLease,
@@ -76,6 +78,7 @@ impl Leader {
         Self {
             health,
             log,
+            laggards: Laggards::default(),
             range,
             members: LeaderMembers::new(core),
             lease,
@@ -124,7 +127,7 @@ impl Region {
             members: Members::new(&core, restored.invitation),
             range: Range::new(&core, restored),
             consistency: Consistency::default(),
-            recovery: Recovery::default(),
+            recovery: Recovery::new(last_index),
             lease: Lease::new(&core),
             requests: Requests::default(),
             sleep: Sleep::default(),

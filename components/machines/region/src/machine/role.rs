@@ -49,7 +49,7 @@ impl Region {
     /// Ends the state of a leadership, if the peer has one, and answers its callers.
     pub(super) fn give_up_leadership(&mut self, error: &RequestError, effects: &mut Vec<Effect>) {
         let Some(leader) = self.leader.take() else { return };
-        let Leader { log, requests, range, members, lease, pre_transfer, handover, health: _ } = *leader;
+        let Leader { log, requests, range, members, lease, pre_transfer, handover, health: _, laggards: _ } = *leader;
         // Ends the read lease at once, and so before any vote of this peer can leave (V2).
         drop(lease);
         // Before the answers: a layer starts a refused request again only if its tenure has ended (T1).
@@ -90,7 +90,7 @@ impl Region {
     pub(super) fn may_campaign(&self) -> bool {
         let trusted = !self.election.is_fenced() && !self.consistency.is_quarantined();
         let trusted = trusted && !(self.core.is_damaged() && planted!("damaged-peer-never-leads"));
-        let can_serve = !self.recovery.is_recovery_fenced() && !self.recovery.is_stranded();
+        let can_serve = !self.recovery.is_silent() && !self.recovery.is_stranded();
         trusted && can_serve && (self.core.raft().state == StateRole::Leader || self.log.allows_campaign(&self.core))
     }
 

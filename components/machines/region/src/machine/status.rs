@@ -164,6 +164,7 @@ impl Region {
         Waits {
             leads,
             is_frozen: self.range.is_frozen(),
+            is_diverged: self.recovery.is_diverged(),
             is_new_in_term: state.applied_term < core.term(),
             applied_so_far: is_waiting.then_some(state.applied),
             has_lagging_voter: self.lag().has_voter,

@@ -59,12 +59,13 @@ impl Region {
         self.requests.drive_follower_reads(&mut self.core, &self.range, &self.lease, effects);
         // Before the readies: a leadership that has ended must end its lease before a vote leaves (V2).
         self.after_raft(effects)?;
+        if let Some(leader) = &mut self.leader {
+            leader.laggards.drive(&mut self.core, &self.log, effects);
+        }
         self.take_readies(effects)?;
-        // After the readies, in which raft has found the entry to hold back, and has asked for snapshots and old
-        // entries.
+        // After the readies, in which raft has found the entry to hold back, and has asked for snapshots.
         self.settle_held(effects)?;
         self.build_snapshots(effects);
-        self.core.order_log_reads(effects);
         self.after_raft(effects)?;
         // After the readies, which may have ended the range guard (V2) or sent a TimeoutNow (P7).
         if let Some(leader) = &mut self.leader {
@@ -115,7 +116,15 @@ impl Region {
         match completion {
             Completion::Persisted { ready } => self.on_persisted(ready, effects),
             Completion::Applied { apply_state, changes } => self.on_applied(apply_state, changes, effects)?,
-            Completion::LogRead { term, low, entries } => self.core.on_log_read(term, low, entries)?,
+            Completion::LogRead { term, low, entries } => {
+                let entries = entries?;
+                // A leader's log is the same for a whole term. Before and after that term other leaders may have
+                // replaced these entries.
+                let is_sound = term == self.core.term();
+                if let Some(leader) = self.leader.as_mut().filter(|_| is_sound) {
+                    leader.laggards.on_read(&mut self.core, low, &entries);
+                }
+            }
             Completion::SnapshotBuilt { to, built } => {
                 if let Some(leader) = &mut self.leader {
                     if built.is_none() {
@@ -143,6 +152,8 @@ impl Region {
             StoreInput::EntrySpace { bytes } => self.entry_space.set_bytes(bytes),
             StoreInput::LogShare { bytes } => self.log.note_share_bytes(bytes),
             StoreInput::Measured { bytes } => self.log.note_data_bytes(bytes),
+            // The end of the round sends the entries.
+            StoreInput::WindowOpen => {}
             StoreInput::Unreachable { peer } => {
                 self.core.node_mut().report_unreachable(peer.0);
                 if let Some(leader) = &mut self.leader {

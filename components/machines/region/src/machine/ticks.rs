@@ -59,6 +59,7 @@ impl Region {
     fn tick_log(&mut self, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
         let Some(leader) = &mut self.leader else { return Ok(()) };
         leader.health.tick_lag(&self.core);
+        leader.laggards.tick(&self.core);
         // Before the compaction, which keeps the log for every snapshot and for every member that catches up.
         leader.log.cancel_useless_snapshots(&mut self.core, effects);
         leader.log.tick_catching_up(&self.core, &self.log, &leader.health);

@@ -2,7 +2,7 @@
 //!
 //! A message can be well formed and still make raft panic, or tell raft something that no correct member would say.
 //! Such a message comes from damaged memory, from another cluster, or from an attacker. It is dropped, and the reason
-//! is counted.
+//! is counted. Two reasons may also show a disk that has gone back: see `histories`.
 
 use raft::StateRole;
 use raft::eraftpb::{Entry, Message, MessageType};
@@ -63,11 +63,17 @@ impl Region {
         require(message.log_term <= message.term, DropReason::BadTerm)?;
         // Every region's log begins after entry 5, so a peer without a log needs a snapshot.
         require(message.index > 0 || self.core.is_initialized(), DropReason::BadIndex)?;
-        // An append that begins below the commit index is answered without a check of its entries.
+        // Raft acknowledges an append that begins below the commit index without a look at its entries.
         let log = &self.core.raft().raft_log;
-        let joins_commit = message.index == log.committed && Term(message.term) >= self.core.term();
-        let conflicts = joins_commit && !log.match_term(message.index, message.log_term);
-        require(!conflicts, DropReason::ConflictsWithCommitted)
+        let continues = message.index > log.committed
+            || message.index == log.committed && log.match_term(message.index, message.log_term);
+        if continues { Ok(()) } else { self.check_history(message) }
+    }
+
+    /// A leader of an older term is only told of the newer term.
+    fn check_history(&self, message: &Message) -> Verdict {
+        let obeyed = Term(message.term) >= self.core.term();
+        require(!obeyed || self.find_conflict(message).is_none(), DropReason::ConflictsWithCommitted)
     }
 
     fn check_snapshot(&self, RegionMessage { raft: message, range_changes, .. }: &RegionMessage) -> Verdict {
@@ -81,7 +87,8 @@ impl Region {
         require(fits, DropReason::BadSnapshot)?;
         // An older one would make raft acknowledge what is lost.
         let has_asked = self.is_fenced() || self.core.raft().pending_request_snapshot != raft::INVALID_INDEX;
-        require(!has_asked || metadata.index >= self.core.last_index().0, DropReason::BadSnapshot)
+        require(!has_asked || metadata.index >= self.core.last_index().0, DropReason::BadSnapshot)?;
+        self.check_history(message)
     }
 
     fn check_heartbeat(&self, message: &Message) -> Verdict {

@@ -297,6 +297,7 @@ impl Cluster {
             }
             // Only a store has other regions with the same data, or a target for the peer.
             Effect::Consistency(ConsistencyEffect::Quarantined(_)) | Effect::Range(RangeEffect::Ended(_)) => {}
+            Effect::Consistency(ConsistencyEffect::Diverged { .. }) => self.say(|| format!("  {id} has diverged")),
             Effect::Consistency(ConsistencyEffect::Inconsistent(found)) => {
                 self.say(|| format!("  {id} differs from its leader at {}", found.index));
                 self.inconsistent.push(id);

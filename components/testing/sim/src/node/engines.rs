@@ -64,6 +64,10 @@ impl LogEngine for WatchedLog {
         result
     }
 
+    fn synced_to(&self) -> u64 {
+        self.inner.synced_to()
+    }
+
     fn ident(&self) -> Result<Option<StoreIdent>> {
         self.inner.ident()
     }

@@ -1,0 +1,218 @@
+//! One window in bytes for all catch-ups to a store (R8).
+//!
+//! A store drops appends while too many bytes wait for its disk. If all regions sent their backlogs at once, most of
+//! them would be read and sent several times. So a leader takes a [`Ticket`] before it reads old entries for a member,
+//! and keeps it until the member has answered.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+use types::{RegionId, StoreId};
+
+/// Which waiting tickets are granted first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Urgency {
+    /// The region has no quorum without the member.
+    Quorum,
+    /// The region commits without it.
+    Usual,
+}
+
+/// The windows of one sender. All of its regions share the object.
+#[derive(Debug, Default)]
+pub struct Windows {
+    state: Mutex<State>,
+    /// Spares each round the lock.
+    has_granted: AtomicBool,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    stores: BTreeMap<StoreId, Window>,
+    /// The size for a store that has told none. `None` stands for no bound.
+    default_bytes: Option<u64>,
+    last_number: u64,
+    /// The regions whose tickets were granted after a wait.
+    granted: Vec<RegionId>,
+}
+
+#[derive(Debug, Default)]
+struct Window {
+    told_bytes: Option<u64>,
+    used_bytes: u64,
+    waiting: BTreeMap<(Urgency, u64), (RegionId, u64)>,
+}
+
+/// Bytes of a window, or a place in the queue for them. Dropping the ticket frees either.
+#[derive(Debug)]
+pub struct Ticket {
+    windows: Arc<Windows>,
+    store: StoreId,
+    place: (Urgency, u64),
+    bytes: u64,
+}
+
+impl Windows {
+    /// Sets the size for the stores that tell none.
+    pub fn set_default_bytes(&self, bytes: u64) {
+        self.state.lock().default_bytes = Some(bytes);
+    }
+
+    /// Takes the size from a store's heartbeat. An earlier release tells zero.
+    pub(crate) fn set_bytes(&self, store: StoreId, bytes: u64) {
+        self.change(store, |window| window.told_bytes = (bytes > 0).then_some(bytes));
+    }
+
+    /// The size of the window for a store.
+    pub fn bytes(&self, store: StoreId) -> u64 {
+        let state = self.state.lock();
+        state.stores.get(&store).and_then(|window| window.told_bytes).or(state.default_bytes).unwrap_or(u64::MAX)
+    }
+
+    /// Asks for bytes. If the ticket is not granted at once, [`take_granted`](Self::take_granted) names the region
+    /// later.
+    pub fn ask(self: &Arc<Self>, store: StoreId, region: RegionId, bytes: u64, urgency: Urgency) -> Ticket {
+        let state = &mut *self.state.lock();
+        state.last_number += 1;
+        let place = (urgency, state.last_number);
+        let window = state.stores.entry(store).or_default();
+        let is_first = window.waiting.first_key_value().is_none_or(|(first, _)| place < *first);
+        if is_first && window.fits(bytes, state.default_bytes) {
+            window.used_bytes += bytes;
+        } else {
+            window.waiting.insert(place, (region, bytes));
+        }
+        Ticket { windows: Arc::clone(self), store, place, bytes }
+    }
+
+    /// The regions whose waiting tickets were granted since the last call. The caller must wake them.
+    #[inline]
+    pub fn take_granted(&self) -> Vec<RegionId> {
+        if !self.has_granted.load(Ordering::Acquire) {
+            return Vec::new();
+        }
+        let mut state = self.state.lock();
+        self.has_granted.store(false, Ordering::Release);
+        std::mem::take(&mut state.granted)
+    }
+
+    /// Changes a window, and grants the tickets that fit afterwards.
+    fn change(&self, store: StoreId, change: impl FnOnce(&mut Window)) {
+        let state = &mut *self.state.lock();
+        let window = state.stores.entry(store).or_default();
+        change(window);
+        while let Some((&place, &(region, bytes))) = window.waiting.first_key_value()
+            && window.fits(bytes, state.default_bytes)
+        {
+            window.waiting.remove(&place);
+            window.used_bytes += bytes;
+            state.granted.push(region);
+            self.has_granted.store(true, Ordering::Release);
+        }
+    }
+}
+
+impl Window {
+    /// An empty window takes any ticket, so the largest entry fits.
+    fn fits(&self, bytes: u64, default_bytes: Option<u64>) -> bool {
+        self.used_bytes == 0 || self.told_bytes.or(default_bytes).is_none_or(|size| self.used_bytes + bytes <= size)
+    }
+}
+
+impl Ticket {
+    /// Whether the bytes may be read and sent.
+    pub fn is_granted(&self) -> bool {
+        let state = self.windows.state.lock();
+        state.stores.get(&self.store).is_none_or(|window| !window.waiting.contains_key(&self.place))
+    }
+
+    /// Moves a waiting ticket among those of another urgency.
+    pub fn set_urgency(&mut self, urgency: Urgency) {
+        let old = self.place;
+        let new = (urgency, old.1);
+        self.place = new;
+        self.windows.change(self.store, |window| {
+            let waiting = window.waiting.remove(&old);
+            window.waiting.extend(waiting.map(|waiting| (new, waiting)));
+        });
+    }
+
+    /// Replaces the estimate of a granted ticket by the bytes that were sent.
+    pub fn resize(&mut self, bytes: u64) {
+        let estimate = std::mem::replace(&mut self.bytes, bytes);
+        self.windows.change(self.store, |window| {
+            assert!(
+                !window.waiting.contains_key(&self.place),
+                "entries were sent before their ticket was granted (R8)"
+            );
+            window.used_bytes = window.used_bytes - estimate + bytes;
+        });
+    }
+}
+
+impl Drop for Ticket {
+    fn drop(&mut self) {
+        self.windows.change(self.store, |window| {
+            if window.waiting.remove(&self.place).is_none() {
+                window.used_bytes -= self.bytes;
+            }
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const STORE: StoreId = StoreId(3);
+
+    fn windows() -> Arc<Windows> {
+        let windows = Arc::<Windows>::default();
+        windows.set_default_bytes(100);
+        windows
+    }
+
+    fn ask(windows: &Arc<Windows>, region: u64, bytes: u64) -> Ticket {
+        windows.ask(STORE, RegionId(region), bytes, Urgency::Usual)
+    }
+
+    #[test]
+    fn tickets_are_granted_in_order_and_a_small_one_does_not_overtake() {
+        let windows = windows();
+        let mut first = ask(&windows, 1, 80);
+        let waiting = [ask(&windows, 2, 500), ask(&windows, 3, 10), ask(&windows, 4, 10)];
+        assert!(first.is_granted() && !waiting.iter().any(Ticket::is_granted));
+        assert!(windows.ask(StoreId(4), RegionId(5), 80, Urgency::Usual).is_granted(), "each store has its window");
+        first.resize(5);
+        assert_eq!(windows.take_granted(), []);
+        drop(first);
+        assert_eq!(windows.take_granted(), [RegionId(2)], "the largest entry fits into an empty window");
+        let [large, given_up, _last] = waiting;
+        drop((given_up, large));
+        assert_eq!(windows.take_granted(), [RegionId(4)]);
+    }
+
+    #[test]
+    fn a_region_without_a_quorum_goes_first() {
+        let windows = windows();
+        let first = ask(&windows, 1, 100);
+        let _usual = ask(&windows, 2, 100);
+        let mut hurried = ask(&windows, 3, 100);
+        let urgent = windows.ask(STORE, RegionId(4), 100, Urgency::Quorum);
+        hurried.set_urgency(Urgency::Quorum);
+        drop((first, hurried, urgent));
+        assert_eq!(windows.take_granted(), [3, 4, 2].map(RegionId));
+    }
+
+    #[test]
+    fn the_receiver_decides_the_size() {
+        let windows = windows();
+        let _tickets = [ask(&windows, 1, 100), ask(&windows, 2, 100)];
+        windows.set_bytes(STORE, 200);
+        assert_eq!((windows.bytes(STORE), windows.take_granted()), (200, vec![RegionId(2)]));
+        windows.set_bytes(STORE, 0);
+        assert_eq!(windows.bytes(STORE), 100);
+    }
+}
