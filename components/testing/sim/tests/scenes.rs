@@ -366,4 +366,15 @@ scenes! {
     a_failed_store_has_a_lease: 0;
     // A new coordinator goes on at the bounds of the surviving replica (U7).
     the_survivor_has_old_bounds: 0;
+
+    // A store that has lost a synced tail elects a leader without an acknowledged write (R3; etcd 11488).
+    a_leader_dies_after_a_lost_tail: 0;
+    // Only the peer that shows a lost tail stops, and another peer of its store votes (R3).
+    one_region_shows_a_lost_tail: 0;
+    // A store on an old volume is admitted when the other stores have forgotten it (R3; etcd 13509).
+    an_old_volume_is_restored: 0;
+    // A snapshot replaces the last copy of committed writes (R4).
+    // A restart ends the silence of a diverged peer (R4).
+    // A peer with a longer history than its leader notices nothing (R4).
+    all_volumes_return_from_different_moments: 0;
 }

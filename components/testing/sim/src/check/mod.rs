@@ -1,6 +1,7 @@
 //! What must hold of every run. Each checker is in a file of its own.
 
 pub mod ahead;
+pub mod amnesia;
 pub mod answers;
 pub mod applied;
 pub mod births;
@@ -54,6 +55,11 @@ pub trait Checker {
     /// Its name, as failures print it.
     fn name(&self) -> &'static str;
 
+    /// Whether it also sees the events of stores whose disks have gone back. The ledger knows nothing of those.
+    fn sees_forgetful_stores(&self) -> bool {
+        false
+    }
+
     /// Takes something in that happened. The ledger already knows of it.
     ///
     /// # Errors
@@ -81,6 +87,7 @@ pub struct Config {
 pub fn all(config: &Config) -> Vec<Box<dyn Checker>> {
     vec![
         Box::new(opening::Opening),
+        Box::new(amnesia::Amnesia::default()),
         Box::new(salvage::Salvage::default()),
         Box::new(owners::Owners::default()),
         Box::new(system::System::default()),

@@ -3,7 +3,7 @@
 //! This file has the single faults, and `hosted` those of a hosted coordinator. `losses` takes stores for good. `moves`
 //! changes regions through `orders`. `races` with `missed_merges` and `absence`, and `drains`, combine moves with
 //! faults. `directives` is what people tell the coordinator. `expiry` has the clocks and the late settings of runs
-//! whose keys expire.
+//! whose keys expire. `rollbacks` lets disks go back, in scenes.
 
 mod absence;
 pub(crate) mod directives;
@@ -15,6 +15,7 @@ mod missed_merges;
 pub(crate) mod moves;
 pub(crate) mod orders;
 pub(crate) mod races;
+pub(crate) mod rollbacks;
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

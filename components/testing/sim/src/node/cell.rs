@@ -95,6 +95,8 @@ struct Inner {
     pace: DiskPace,
     /// A fault of the disk was prepared in this life: errors of the engines are explained.
     has_faults: bool,
+    /// The disk has gone back, so the store may stop for that.
+    has_gone_back: bool,
 }
 
 /// One node; outlives its processes.
@@ -125,6 +127,7 @@ impl Cell {
             dice,
             pace: DiskPace::USUAL,
             has_faults: false,
+            has_gone_back: false,
         };
         let clock = NodeClock::default();
         let wall_clock = clock.wall.clone();
@@ -231,6 +234,15 @@ impl Cell {
         self.inner.lock().has_faults
     }
 
+    pub(crate) fn note_rollback(&self) {
+        self.inner.lock().has_gone_back = true;
+    }
+
+    /// Whether a store is right to say that its disk has gone back.
+    pub(crate) fn is_rollback(&self, error: &StoreError) -> bool {
+        self.inner.lock().is_rollback(error)
+    }
+
     pub(crate) fn calm_disk(&self) {
         let mut inner = self.inner.lock();
         inner.has_faults = false;
@@ -239,6 +251,10 @@ impl Cell {
 }
 
 impl Inner {
+    fn is_rollback(&self, error: &StoreError) -> bool {
+        self.has_gone_back && matches!(error, StoreError::WentBack { .. })
+    }
+
     fn draw_sync(&mut self) -> Duration {
         // Most syncs are fast, a few are not.
         let micros = if self.dice.one_in(20) { self.dice.within(500, 2000) } else { self.dice.within(100, 500) };
@@ -467,7 +483,7 @@ impl StoreObserver for Life {
     fn store_failed(&self, error: &StoreError) {
         let Some(mut inner) = self.alive() else { return };
         let is_banned = matches!(error, StoreError::Banned { .. });
-        let is_explained = inner.has_faults && is_disk_trouble(error);
+        let is_explained = inner.has_faults && is_disk_trouble(error) || inner.is_rollback(error);
         let failed = Failed { error: error.to_string(), is_explained, is_banned };
         self.cell.recorder.tell(self.cell.number, "failed", failed.error.clone());
         let event = Event::Failed { error: failed.error.clone(), expected: is_explained || is_banned };

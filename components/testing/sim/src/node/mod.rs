@@ -236,6 +236,12 @@ impl Node {
         }
     }
 
+    /// What its process has last heard of another store's log (R3).
+    pub(crate) fn position_of(&self, now: Instant, other: StoreId) -> Option<store::Position> {
+        self.show(now);
+        self.running()?.stepper.handle().position_of(other)
+    }
+
     /// A disk's new life. Never zero.
     pub(crate) fn draw_instance(&mut self) -> InstanceId {
         InstanceId(self.dice.number().max(1))

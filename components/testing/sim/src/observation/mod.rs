@@ -126,6 +126,13 @@ pub enum Event {
     },
     /// Its disk was emptied.
     Wiped,
+    /// Its disk has lost synced writes, while it was down.
+    WentBack,
+    /// Its disk says that a peer has another history than its leader (R4).
+    Diverged {
+        /// The peer's region.
+        region: RegionId,
+    },
     /// A batch is in its log engine. A buffered one is not durable before the next synced one.
     LogWritten {
         /// The batch.

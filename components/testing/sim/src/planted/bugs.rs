@@ -501,6 +501,17 @@ bugs! {
         "A waiter takes the lock when the waiter before it gives up.",
         &[("key-leases", "two owners")];
 
+    // Disks that go back.
+    a_lost_tail_that_is_ignored: "lost-tail-ignored", "R3", Calm in a_leader_dies_after_a_lost_tail,
+        "A store goes on although its disk has lost synced writes.",
+        &[("amnesia", "votes, and its disk has gone back")];
+    a_lost_tail_that_is_fenced: "lost-tail-fenced", "R3", Calm in one_region_shows_a_lost_tail,
+        "Only the peer that lacks acknowledged entries stops voting, and the other peers of its store go on.",
+        &[("amnesia", "votes, and its disk has gone back")];
+    a_snapshot_over_another_history: "diverged-takes-snapshot", "R4", Calm in all_volumes_return_from_different_moments,
+        "A peer whose committed entries differ from its leader's asks for a snapshot.",
+        &[("scene", "the last copy must stay")];
+
     // The recovery after a lost quorum.
     a_tail_that_is_dropped: "tail-dropped", "U8", Calm in a_survivor_misses_the_commits,
         "A successor gets the applied data of its winner, and not the writes in the tail.",

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use lease::Signal;
+use lease::{Position, Signal};
 use node::serve;
 use region::RegionMessage;
 use types::{InstanceId, StoreId};
@@ -44,11 +44,11 @@ pub(crate) fn arrive(world: &mut World, packet: Packet) -> Result<(), Wrong> {
     };
     let Some(packet) = packet else { return Ok(()) };
     match packet.cargo {
-        Cargo::Hello { from, to, instance, life, attempt } => {
-            hello(world, packet.from, at, (from, to), instance, life, attempt)
+        Cargo::Hello { from, to, instance, heard, life, attempt } => {
+            hello(world, packet.from, at, (from, to), (instance, heard), life, attempt)
         }
-        Cargo::Welcome { from, instance, life, attempt } => {
-            welcome(world, packet.from, at, from, instance, life, attempt)
+        Cargo::Welcome { from, instance, heard, life, attempt } => {
+            welcome(world, packet.from, at, from, (instance, heard), life, attempt)
         }
         Cargo::Refused { attempt, is_banned } => {
             let from = packet.from.0;
@@ -102,22 +102,31 @@ pub(super) fn knows(world: &mut World, at: usize, store: StoreId, instance: Inst
     Ok(known && world.nodes[at].running().is_some())
 }
 
+/// Has a running store compare its log with what another store has heard of it (R3). False if it stops.
+fn is_sound(world: &mut World, at: usize, by: StoreId, heard: Option<Position>) -> Result<bool, Wrong> {
+    if let Some(heard) = heard {
+        world.run(at, true, |running, _| _ = running.stepper.handle().check_position(by, &heard))?;
+    }
+    Ok(world.nodes[at].running().is_some())
+}
+
 fn hello(
     world: &mut World,
     from: Endpoint,
     at: usize,
     (store, meant_for): (StoreId, StoreId),
-    instance: InstanceId,
+    (instance, heard): (InstanceId, Option<Position>),
     life: u64,
     attempt: u64,
 ) -> Result<(), Wrong> {
     let is_meant = world.nodes[at].store == meant_for && world.nodes[at].running().is_some();
-    let accepted = is_meant && knows(world, at, store, instance)?;
+    let accepted = is_meant && knows(world, at, store, instance)? && is_sound(world, at, store, heard)?;
+    let heard = world.nodes[at].position_of(world.now, store);
     let cargo = match world.nodes[at].running_mut() {
         Some(running) if accepted => {
             running.accepted.insert(from.0, (life, instance));
             let own = running.ident;
-            Cargo::Welcome { from: own.store, instance: own.instance, life: running.life.number, attempt }
+            Cargo::Welcome { from: own.store, instance: own.instance, heard, life: running.life.number, attempt }
         }
         running => Cargo::Refused { attempt, is_banned: running.is_some_and(|running| running.has_banned(store)) },
     };
@@ -130,7 +139,7 @@ fn welcome(
     from: Endpoint,
     at: usize,
     store: StoreId,
-    instance: InstanceId,
+    (instance, heard): (InstanceId, Option<Position>),
     life: u64,
     attempt: u64,
 ) -> Result<(), Wrong> {
@@ -139,7 +148,7 @@ fn welcome(
     if !right || !world.nodes[at].running_mut().is_some_and(asked) {
         return Ok(());
     }
-    if !knows(world, at, store, instance)? {
+    if !knows(world, at, store, instance)? || !is_sound(world, at, store, heard)? {
         return lose_connection(world, at, from.0);
     }
     if let Some(running) = world.nodes[at].running_mut() {

@@ -98,7 +98,7 @@ pub(super) fn refused(world: &mut World, at: usize, error: &StoreError) -> Resul
         return Ok(());
     }
     node.tasks = None;
-    let damaged = node.loss == Some(Loss::Damaged);
+    let damaged = node.loss == Some(Loss::Damaged) || node.cell.is_rollback(error);
     let troubled = node.cell.has_faults() && is_disk_trouble(error);
     let expected = damaged || troubled;
     let words = error.to_string();
@@ -216,6 +216,10 @@ pub(crate) fn take_rounds(world: &mut World, at: usize, life: u64, writer: usize
 }
 
 pub(crate) fn upkeep(world: &mut World, at: usize) -> Result<(), Wrong> {
+    let node = &world.nodes[at];
+    for (region, _) in node.disk.peek_diverged() {
+        world.recorder.observe(node.store, Event::Diverged { region });
+    }
     world.run(at, true, |running, _| {
         running.stepper.run_upkeep();
         running.upkeeps += 1;

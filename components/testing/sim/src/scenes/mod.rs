@@ -34,6 +34,7 @@ mod repeats;
 mod replicas;
 mod requests;
 mod resolving;
+mod rollbacks;
 mod slow_disks;
 mod stage;
 mod tenures;
@@ -250,6 +251,10 @@ pub const SCENES: &[Scene] = &[
     scene!(recovery::a_failed_store_returns by Init),
     scene!(recovery::a_failed_store_has_a_lease on five),
     scene!(recovery::the_survivor_has_old_bounds by Init),
+    Scene { kind: ClusterKind::Raw, ..scene!(rollbacks::a_leader_dies_after_a_lost_tail on five) },
+    Scene { kind: ClusterKind::Raw, ..scene!(rollbacks::one_region_shows_a_lost_tail on five) },
+    Scene { kind: ClusterKind::Raw, ..scene!(rollbacks::an_old_volume_is_restored on five) },
+    Scene { kind: ClusterKind::Raw, ..scene!(rollbacks::all_volumes_return_from_different_moments) },
 ];
 
 impl Scene {

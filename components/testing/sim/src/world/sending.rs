@@ -92,7 +92,9 @@ pub(crate) fn push_session(world: &mut World, at: usize, to: usize, after: Durat
         }
         Step::Connect { attempt } => {
             let to_store = world.nodes[to].store;
-            let cargo = Cargo::Hello { from: ident.store, to: to_store, instance: ident.instance, life, attempt };
+            let heard = world.nodes[at].position_of(world.now, to_store);
+            let cargo =
+                Cargo::Hello { from: ident.store, to: to_store, instance: ident.instance, heard, life, attempt };
             if hosting::resolves(world, at, to) {
                 world.send(after, Packet { from: own, to: Endpoint(to), cargo });
             }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use lease::Signal;
+use lease::{Position, Signal};
 use region::RegionMessage;
 use types::{InstanceId, Instant, StoreId};
 
@@ -23,9 +23,9 @@ pub(crate) type Ends = (u64, u64);
 #[derive(Clone, Debug)]
 pub(crate) enum Cargo {
     /// A store opens a connection.
-    Hello { from: StoreId, to: StoreId, instance: InstanceId, life: u64, attempt: u64 },
+    Hello { from: StoreId, to: StoreId, instance: InstanceId, heard: Option<Position>, life: u64, attempt: u64 },
     /// It is accepted.
-    Welcome { from: StoreId, instance: InstanceId, life: u64, attempt: u64 },
+    Welcome { from: StoreId, instance: InstanceId, heard: Option<Position>, life: u64, attempt: u64 },
     /// It is refused, or no process listens.
     Refused { attempt: u64, is_banned: bool },
     /// Messages on a connection.
