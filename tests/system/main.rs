@@ -34,6 +34,7 @@ mod recovery;
 mod released;
 mod restarts;
 mod rights;
+mod rollbacks;
 mod slow_disks;
 mod stateful_set;
 mod support;

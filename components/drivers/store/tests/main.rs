@@ -37,3 +37,4 @@ mod threads;
 mod transcripts;
 mod unwritten;
 mod vitals;
+mod windows;

@@ -224,3 +224,40 @@ fn a_network_cannot_forget_to_compare_disks() {
     let stores: Vec<Store> = MEMBERS.iter().map(open).collect();
     assert!(stores.iter().all(is_silent));
 }
+
+fn copy(from: &std::path::Path, to: &std::path::Path) {
+    std::fs::create_dir(to).unwrap();
+    for file in std::fs::read_dir(from).unwrap().map(Result::unwrap) {
+        let to = to.join(file.file_name());
+        match file.file_type().unwrap().is_dir() {
+            true => copy(&file.path(), &to),
+            false if file.file_name() == "RESERVE" => {}
+            false => drop(std::fs::copy(file.path(), to).unwrap()),
+        }
+    }
+}
+
+/// R3: the old copy has the same instance id, so only the position of its log shows what it is.
+#[test]
+fn a_member_on_an_old_copy_of_its_directory_stops_for_good() {
+    let mut members = Members::start(quick);
+    put(&members.stores[0], "early");
+    drop(members.stores.pop());
+    let (directory, old) = (members.data.path().join(THREE.to_string()), members.data.path().join("old"));
+    copy(&directory, &old);
+    let third = members.open(THREE, false).unwrap();
+    let opened_at = third.handle().engines().log.synced_to();
+    until("store 1 hears of later writes at store 3", || {
+        put(&members.stores[0], "late");
+        members.stores[0].handle().position_of(THREE).filter(|heard| heard.synced_to > opened_at)
+    });
+    drop(third);
+    lose_disk(&members, THREE);
+    std::fs::rename(old, directory).unwrap();
+
+    let refusal = |members: &Members| members.open(THREE, false).map(drop).unwrap_err().to_string();
+    assert!(refusal(&members).contains("has gone back"));
+    assert!(get(&members.stores[0], "late"));
+    members.stores.clear();
+    assert!(refusal(&members).contains("has gone back"), "no other member is needed any more");
+}
