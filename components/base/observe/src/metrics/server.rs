@@ -65,6 +65,12 @@ labels! {
         KvPessimisticRollback = "kv_pessimistic_rollback",
         /// KvDeleteRange.
         KvDeleteRange = "kv_delete_range",
+        /// A stored procedure, or a commit at the leader.
+        Command = "command",
+        /// The question for the outcome of a command whose answer was lost.
+        Retire = "retire",
+        /// An advisory range lock: its request with the wait, its renewal, or its end.
+        RangeLock = "range_lock",
         /// UnsafeDestroyRange.
         UnsafeDestroyRange = "unsafe_destroy_range",
         /// Anything else.

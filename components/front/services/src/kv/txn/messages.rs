@@ -31,6 +31,9 @@ macro_rules! messages {
         pub(super) fn describe(request: &Request) -> (RequestType, Option<&Context>) {
             match request {
                 $(Request::$layer(request) => (RequestType::$label, request.context.as_ref()),)*
+                Request::Command(_) => (RequestType::Command, None),
+                Request::Retire(_) => (RequestType::Retire, None),
+                Request::RangeLock(_) => (RequestType::RangeLock, None),
                 _ => (RequestType::Other, None),
             }
         }
@@ -112,4 +115,19 @@ pub(super) fn may_answer_much(request: &Request) -> bool {
             | Request::CheckSecondaryLocks(_)
             | Request::PessimisticLock(_)
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::txn::{CommandRequest, RangeLockRequest, RetireRequest};
+
+    use super::*;
+
+    #[test]
+    fn commands_and_range_locks_have_labels_of_their_own() {
+        let requests: [Request; 3] =
+            [CommandRequest::default().into(), RetireRequest::default().into(), RangeLockRequest::default().into()];
+        let labels = requests.map(|request| describe(&request).0);
+        assert_eq!(labels, [RequestType::Command, RequestType::Retire, RequestType::RangeLock]);
+    }
 }
