@@ -21,6 +21,8 @@ use crate::resolver::{LockResolver, is_pessimistic};
 
 /// A quarter of the time after which a leader ends the lock of a silent owner.
 const RENEWAL_PERIOD: Duration = Duration::from_millis(250);
+/// A lock that stays stops writers, so a lift gets several tries.
+const LIFT_TIMEOUT: Duration = Duration::from_secs(1);
 /// An owner that cannot reach one of its regions must not stop the writers of the others.
 const MAX_FAILED_RENEWALS: usize = 2;
 /// The holder of a pessimistic lock may keep it for long, and all writers of the ranges wait meanwhile.
@@ -31,7 +33,8 @@ const PESSIMISTIC_PATIENCE: Duration = Duration::from_secs(1);
 pub enum Mode {
     /// All others.
     Exclusive,
-    /// Only the owners of exclusive locks. A command takes its turn in this way.
+    /// Only the owners of exclusive locks. A command takes its turn in this way. It needs the turn only for a moment, so
+    /// the lock is not renewed.
     Shared,
 }
 
@@ -52,8 +55,7 @@ impl RangeLock {
             // Random, because any user that knows the name can lift the lock (J13).
             let lock = Self { owner: cluster.host().executor().seed() | 1 << 63, mode, asked: Arc::default(), _keeper };
             let ranges = joined(ranges);
-            let mut keeper =
-                Some(keep(cluster.with_timeout(2 * RENEWAL_PERIOD), lock.owner, Arc::clone(&lock.asked), dropped));
+            let mut keeper = Some(keep(cluster.clone(), lock.owner, mode, Arc::clone(&lock.asked), dropped));
             // In the order of the keys, so owners never wait in a cycle.
             let mut rest = Some(KeyRange::all());
             while let Some(next) = rest.and_then(|rest| within(&ranges, &rest).next()) {
@@ -121,20 +123,31 @@ impl RangeLock {
 }
 
 /// Renews a lock until it is dropped or a region is away, and then lifts it.
-async fn keep(cluster: ClusterSession, owner: u64, asked: Arc<Mutex<Vec<Bytes>>>, dropped: oneshot::Receiver<()>) {
-    let cluster = &cluster;
+async fn keep(
+    cluster: ClusterSession,
+    owner: u64,
+    mode: Mode,
+    asked: Arc<Mutex<Vec<Bytes>>>,
+    dropped: oneshot::Receiver<()>,
+) {
     let tell = |action: Action| {
+        let cluster = cluster.with_timeout(if action == Action::Lift { LIFT_TIMEOUT } else { 2 * RENEWAL_PERIOD });
         let keys = asked.lock().clone();
         let request = move |_| RangeLockRequest { owner, action: action.into(), ..Default::default() };
         async move { cluster.call_all(&keys, &request).await }
     };
     let renewals = async {
-        let mut failures = 0;
-        while failures < MAX_FAILED_RENEWALS {
-            cluster.host().sleep(RENEWAL_PERIOD).await;
-            let has_failed = tell(Action::Renew).await.is_err_and(|error| !error.is_unknown_request());
-            failures = if has_failed { failures + 1 } else { 0 };
+        if mode == Mode::Exclusive {
+            let mut failures = 0;
+            while failures < MAX_FAILED_RENEWALS {
+                cluster.host().sleep(RENEWAL_PERIOD).await;
+                let has_failed = tell(Action::Renew).await.is_err_and(|error| !error.is_unknown_request());
+                failures = if has_failed { failures + 1 } else { 0 };
+            }
+            let _ = tell(Action::Lift).await;
         }
+        // The owner may still take the lock in further regions, so the last lift comes after its end.
+        std::future::pending::<()>().await;
     };
     unless(dropped, renewals).await;
     let _ = tell(Action::Lift).await;

@@ -1,11 +1,12 @@
 //! The advisory range locks in a leader's memory (A1, A2). They serve only progress, so any of them may be lost.
 
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use layer::Waker;
 use parking_lot::Mutex;
 use proto::txn::RangeLockRequest;
-use types::{Instant, KeyRange};
+use types::{Instant, KeyRange, planted};
 
 /// The most ranges of one lock in one region.
 pub const MAX_LOCKED_RANGES: usize = 1024;
@@ -16,10 +17,38 @@ const LONGEST_STAND: Duration = Duration::from_secs(60);
 /// The bounds of a tenure. A further owner goes on without a lock.
 const MAX_LOCKS: usize = 4096;
 const MAX_BYTES: usize = 16 << 20;
+/// A lifted owner is remembered for so long, and at most so many of them. A request seldom lives longer.
+const LIFT_MEMORY: Duration = Duration::from_secs(10);
+const MAX_LIFTED: usize = 4096;
 
-/// The locks in the order of their arrival.
 #[derive(Default)]
-pub(crate) struct RangeLocks(Mutex<Vec<RangeLock>>);
+pub(crate) struct RangeLocks {
+    /// In the order of their arrival.
+    locks: Mutex<Vec<RangeLock>>,
+    /// Used under the mutex of `locks`.
+    lifted: Mutex<Lifted>,
+}
+
+/// The owners that have lifted their locks. A request of theirs may still wait in the store, or be on its way.
+#[derive(Default)]
+struct Lifted {
+    owners: BTreeSet<u64>,
+    by_age: VecDeque<(Instant, u64)>,
+}
+
+impl Lifted {
+    fn add(&mut self, owner: u64, now: Instant) {
+        while let Some(&(at, oldest)) = self.by_age.front()
+            && (self.by_age.len() >= MAX_LIFTED || now >= at + LIFT_MEMORY)
+        {
+            self.by_age.pop_front();
+            self.owners.remove(&oldest);
+        }
+        if self.owners.insert(owner) {
+            self.by_age.push_back((now, owner));
+        }
+    }
+}
 
 struct RangeLock {
     owner: u64,
@@ -63,14 +92,16 @@ impl RangeLock {
 }
 
 impl RangeLocks {
-    /// Adds a lock, or renews it. Returns zero if it stands. Otherwise returns the number of earlier locks, and uses
-    /// the waker when the lock stands.
+    /// Adds a lock, or renews it. Returns zero if it stands, or if the owner gets none. Otherwise returns the number of
+    /// earlier locks, and uses the waker when the lock stands or is lifted.
     pub(crate) fn take(&self, request: &RangeLockRequest, now: Instant, waker: Waker) -> usize {
         self.renew(request.owner, now);
-        let mut locks = self.0.lock();
+        let mut locks = self.locks.lock();
         let is_own = |lock: &RangeLock| lock.owner == request.owner;
         let has_room = locks.len() < MAX_LOCKS && locks.iter().map(|lock| lock.bytes).sum::<usize>() < MAX_BYTES;
-        if has_room && !locks.iter().any(is_own) {
+        // Nobody would lift such a lock again.
+        let is_lifted = self.lifted.lock().owners.contains(&request.owner) && !planted!("lift-forgotten");
+        if has_room && !is_lifted && !locks.iter().any(is_own) {
             locks.push(RangeLock::new(request, now));
         }
         let woken = advance(&mut locks, now);
@@ -84,20 +115,21 @@ impl RangeLocks {
     }
 
     pub(crate) fn renew(&self, owner: u64, now: Instant) {
-        self.0.lock().iter_mut().filter(|lock| lock.owner == owner).for_each(|lock| lock.heard_at = now);
+        self.locks.lock().iter_mut().filter(|lock| lock.owner == owner).for_each(|lock| lock.heard_at = now);
     }
 
     pub(crate) fn lift(&self, owner: u64, now: Instant) {
-        let mut locks = self.0.lock();
-        locks.retain(|lock| lock.owner != owner);
+        let mut locks = self.locks.lock();
+        self.lifted.lock().add(owner, now);
+        let own = locks.iter().position(|lock| lock.owner == owner).and_then(|at| locks.remove(at).waker);
         let woken = advance(&mut locks, now);
         drop(locks);
-        woken.iter().for_each(Waker::wake);
+        woken.iter().chain(&own).for_each(Waker::wake);
     }
 
     /// Whether the lock of another owner forbids a new write of a plain key. Ask under the key's latch.
     pub(crate) fn refuses(&self, key: &[u8], owner: u64, now: Instant) -> bool {
-        let mut locks = self.0.lock();
+        let mut locks = self.locks.lock();
         locks.retain(|lock| lock.lives(now));
         let mut others =
             locks.iter().filter(|lock| lock.stands_since.is_some() && !lock.is_shared && lock.owner != owner);
