@@ -152,6 +152,21 @@ impl Error {
         self.kind() == ErrorKind::Undetermined
     }
 
+    /// Whether an inserted key has a value.
+    pub fn is_already_exists(&self) -> bool {
+        matches!(self, Self::Txn(error) if error.is_already_exists())
+    }
+
+    /// Whether a lease has ended, or a lock is lost.
+    pub fn is_lease_ended(&self) -> bool {
+        matches!(self, Self::Txn(error) if error.is_lease_ended())
+    }
+
+    /// Whether a watch must begin again with a snapshot, because its history is collected.
+    pub fn is_history_gone(&self) -> bool {
+        matches!(self, Self::Txn(error) if error.is_history_gone())
+    }
+
     /// The error's stable code; `raftyard::error_codes` explains each.
     pub const fn code(&self) -> ErrorCode {
         match self {

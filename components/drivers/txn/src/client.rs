@@ -14,6 +14,7 @@ use proto::txn::WaitsRequest;
 use types::recovery_fence::RECOVERY_FENCE_STEP;
 use types::{KeyRange, SafePoints, StoreId, Timestamp};
 
+use crate::closed::Closed;
 use crate::cluster::{ClusterSession, UndeterminedFlag};
 use crate::error::Error;
 use crate::lease_records::Records;
@@ -61,7 +62,7 @@ impl Client {
 
     /// The same client with another timeout. It bounds each request with its repeats, each wait for a lock, and the
     /// time in which [`transact`](Self::transact) begins new runs. An operation that makes progress, such as a large
-    /// commit, may take longer.
+    /// commit or a wait in a queue that moves, may take longer.
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         Self { cluster: self.cluster.with_timeout(timeout) }
@@ -85,6 +86,11 @@ impl Client {
 
     pub(crate) fn with_lease_records(&self, records: Arc<Records>) -> Self {
         Self { cluster: self.cluster.with_lease_records(records) }
+    }
+
+    pub(crate) fn with_closed(mut self, closed: Option<Closed>) -> Self {
+        self.cluster.closed = closed;
+        self
     }
 
     /// The prefix of the records of leases, if this client has leases.
@@ -252,8 +258,11 @@ impl Client {
         loop {
             let txn = runs.begin().await?;
             let result = body(txn.clone()).await;
+            if result.is_ok() {
+                runs.give_way(&txn);
+            }
             match txn.clone().conclude(result).await {
-                ControlFlow::Break(result) => return result,
+                ControlFlow::Break(result) => return result.inspect(|_| runs.win()),
                 ControlFlow::Continue(conflict) => runs.lose(&txn, conflict).await?,
             }
         }
@@ -270,7 +279,13 @@ impl Client {
     /// # Errors
     /// When a transaction does not commit within the timeout. A part of the range may be gone then; call again.
     pub fn delete_range(&self, range: KeyRange) -> BoxFuture<'_, Result<(), Error>> {
-        Box::pin(self.delete_keys(range))
+        Box::pin(async move {
+            let Some(closed) = &self.cluster.closed else { return self.delete_keys(range).await };
+            for part in closed.open_parts(range) {
+                self.delete_keys(part).await?;
+            }
+            Ok(())
+        })
     }
 
     async fn delete_keys(&self, range: KeyRange) -> Result<(), Error> {

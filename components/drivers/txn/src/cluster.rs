@@ -17,6 +17,8 @@ use mvcc::{Answer, Command, Mvcc, Request, key};
 use types::range::HexKey;
 use types::{Instant, KeyRange, RegionDescriptor, RequestError, SafePoints, Timestamp};
 
+use crate::closed::Closed;
+use crate::crowd::Crowds;
 use crate::error::Error;
 use crate::lease_records::Records;
 use crate::oracle::{MissingMembers, Oracle, PAUSES, SharedOracle};
@@ -66,9 +68,13 @@ impl Direction {
     }
 }
 
-/// Each piece of work that ends locks holds a clone of the field.
+/// What the clones of a client know of each other's transactions.
 #[derive(Default)]
-struct UnfinishedWork(Arc<()>);
+struct Work {
+    /// Each piece of work that ends locks holds a clone.
+    unfinished: Arc<()>,
+    crowds: Crowds,
+}
 
 /// The regions and the oracle, with a caller's conditions.
 #[derive(Clone)]
@@ -87,8 +93,10 @@ pub struct ClusterSession {
     pub short_pages_until: Arc<AtomicU64>,
     /// With unique commits: the newest timestamp that the client has got, from the oracle or with a command's answer.
     pub newest: Arc<AtomicU64>,
+    /// The keys that the caller's own writes must not touch.
+    pub closed: Option<Closed>,
     lease_records: Option<Arc<Records>>,
-    unfinished: Arc<UnfinishedWork>,
+    work: Arc<Work>,
 }
 
 impl ClusterSession {
@@ -103,8 +111,9 @@ impl ClusterSession {
             old_store_until: Arc::default(),
             short_pages_until: Arc::default(),
             newest: Arc::default(),
+            closed: None,
             lease_records: None,
-            unfinished: Arc::default(),
+            work: Arc::default(),
         }
     }
 
@@ -132,11 +141,11 @@ impl ClusterSession {
 
     /// While the result lives, [`has_unfinished_work`](Self::has_unfinished_work) says yes.
     pub fn unfinished(&self) -> Arc<()> {
-        Arc::clone(&self.unfinished.0)
+        Arc::clone(&self.work.unfinished)
     }
 
     pub fn has_unfinished_work(&self) -> bool {
-        Arc::strong_count(&self.unfinished.0) > 1
+        Arc::strong_count(&self.work.unfinished) > 1
     }
 
     /// Runs a task that ends locks. A program should wait for it before its exit, or others wait for those locks.
@@ -153,6 +162,14 @@ impl ClusterSession {
         &self.oracle
     }
 
+    pub fn crowds(&self) -> &Crowds {
+        &self.work.crowds
+    }
+
+    pub fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
     /// The end of an operation that begins now.
     pub fn deadline(&self) -> Instant {
         self.host.now() + self.timeout
@@ -160,7 +177,11 @@ impl ClusterSession {
 
     /// For the tries of an operation that begins now.
     pub fn retry(&self) -> Retry<'_> {
-        Retry::until(&**self.host.executor(), PAUSES, self.deadline())
+        self.retry_for(self.timeout)
+    }
+
+    pub fn retry_for(&self, time: Duration) -> Retry<'_> {
+        Retry::until(&**self.host.executor(), PAUSES, self.host.now() + time)
     }
 
     /// The deadline of a try that begins now.

@@ -4,7 +4,7 @@
 //! [`Oracle`]. A [`Client`] runs [`Transaction`]s and [watches](watch). [`start`] runs a store's tasks, and its
 //! [`Gate`] keeps invented timestamps away from the store. [`Leases`] are keys that expire, with locks and elections on
 //! top. [Tables](table) give types to keys and values. `docs/internals/design/transactions.md` has the rules T9 to T26,
-//! and `queues.md` beside it T32 to T36. `contention.md` has commands and range locks.
+//! and `queues.md` beside it T32 to T39. `contention.md` has commands and range locks.
 //!
 //! Invariants:
 //! - The primary key decides a transaction. No other key is committed or rolled back against the primary key (T14).
@@ -22,9 +22,11 @@
 pub mod api;
 mod claims;
 mod client;
+mod closed;
 mod cluster;
 mod command;
 mod consumer;
+mod crowd;
 mod database;
 mod error;
 mod gate;

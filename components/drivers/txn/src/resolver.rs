@@ -14,8 +14,8 @@ use layer::slow::{Phase, during, note_obstacle};
 use layer::{BoxFuture, Retry};
 use mvcc::Outcome;
 use proto::kvrpcpb::{
-    Action, CheckSecondaryLocksRequest, CheckTxnStatusRequest, CommitRequest, Context, LockInfo, Op,
-    PessimisticRollbackRequest, ResolveLockRequest,
+    Action, BatchRollbackRequest, CheckSecondaryLocksRequest, CheckTxnStatusRequest, CommitRequest, Context, LockInfo,
+    Op, PessimisticRollbackRequest, ResolveLockRequest,
 };
 use types::Timestamp;
 
@@ -305,6 +305,14 @@ impl TxnResolver<'_> {
         let responses = self.cluster.call_all::<PessimisticRollbackRequest>(keys, &request).await?;
         let error = responses.into_iter().flat_map(|response| response.errors).next();
         error.map_or(Ok(()), |error| Err(Error::of_key(error)))
+    }
+
+    /// Leaves rollback records at these sorted keys, so the transaction gets no lock there. It must never commit.
+    pub async fn bar(&self, keys: &[Bytes]) -> Result<(), Error> {
+        let start_version = self.start_ts.get();
+        let request = |keys: Vec<Bytes>| BatchRollbackRequest { keys, start_version, ..Default::default() };
+        let responses = self.cluster.call_all::<BatchRollbackRequest>(keys, &request).await?;
+        responses.into_iter().try_for_each(|response| Error::check(response.error))
     }
 
     /// The status of the transaction of a lock that a request has met.

@@ -68,12 +68,16 @@ impl Transaction {
     }
 
     /// Deletes the keys of a range or a table, with this commit. It reads them first, so the range counts as read.
+    /// The records of servers stay.
     ///
     /// # Errors
     /// Those of a read. No key is deleted then.
     pub fn delete_range(&self, range: impl IntoRange) -> TxnOperation<'_, ()> {
         let keys = self.range(range.into_range().range).key_only().all();
-        Pending(keys.map_ok(|keys| keys.into_iter().for_each(|(key, ())| self.delete(key))).boxed())
+        let delete = |keys: Vec<(Bytes, ())>| {
+            keys.into_iter().filter(|(key, ())| !self.is_closed(key)).for_each(|(key, ())| self.delete(key));
+        };
+        Pending(keys.map_ok(delete).boxed())
     }
 }
 
@@ -131,13 +135,13 @@ impl<K: Send + 'static, V: Send + 'static> Scan<K, V> {
         self
     }
 
-    /// All keys and values, for an asynchronous task. An error is the last item.
+    /// All keys and values, for an asynchronous task. An error is the last item, except [`Error::Undecodable`].
     pub fn stream(self) -> ScanStream<K, V> {
         let pairs = stream::try_unfold(self.txn.map(|txn| Cursor::new(txn, self.plan)), next_pair);
         ScanStream { pairs: Some(pairs.boxed()), codec: self.codec }
     }
 
-    /// All keys and values, for a thread that may block. An error is the last item.
+    /// All keys and values, for a thread that may block. An error is the last item, except [`Error::Undecodable`].
     ///
     /// # Panics
     /// The iterator panics where [`wait`](Pending::wait) does, such as in the closure of `transact`.
@@ -190,8 +194,8 @@ pub struct ScanStream<K = Bytes, V = Bytes> {
 }
 
 impl<K, V> ScanStream<K, V> {
-    /// The next key and its value; `None` after the last one, and after an error. A future that is dropped loses no
-    /// item.
+    /// The next key and its value; `None` after the last one, and after a failed read. The scan goes on behind a row
+    /// that does not decode. A future that is dropped loses no item.
     pub async fn next(&mut self) -> Option<Result<(K, V), Error>> {
         StreamExt::next(self).await
     }
@@ -202,10 +206,10 @@ impl<K, V> Stream for ScanStream<K, V> {
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let Some(pairs) = &mut self.pairs else { return Poll::Ready(None) };
-        let item = ready!(pairs.poll_next_unpin(context)).map(|pair| self.codec.pair(pair?));
-        if !matches!(item, Some(Ok(_))) {
+        let pair = ready!(pairs.poll_next_unpin(context));
+        if !matches!(pair, Some(Ok(_))) {
             self.pairs = None;
         }
-        Poll::Ready(item)
+        Poll::Ready(pair.map(|pair| self.codec.pair(pair?)))
     }
 }

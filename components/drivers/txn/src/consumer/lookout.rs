@@ -12,6 +12,7 @@ use layer::BoxFuture;
 use parking_lot::Mutex;
 use types::{ClusterId, Instant, KeyRange, Timestamp};
 
+use super::failures::Failures;
 use crate::client::Client;
 use crate::error::Error;
 use crate::transaction::{Cursor, MAX_SKIPPED, Plan, Transaction, TxnOptions};
@@ -26,10 +27,6 @@ const HEAD_START: Duration = Duration::from_millis(100);
 const ERROR_PAUSE: Duration = Duration::from_millis(200);
 /// With so many keys in the range, looks find a key without a watch.
 const MAX_DUE: usize = MAX_SKIPPED;
-/// A key that does not decode is passed for so long. Then it is tried again, because it may have a new value.
-const UNDECODABLE_PAUSE: Duration = Duration::from_secs(10);
-/// The most keys that are passed for that.
-const MAX_UNDECODABLE: usize = 16 << 10;
 
 /// A transaction, and the pair that it has locked.
 pub type Found = (Transaction, (Bytes, Bytes));
@@ -46,8 +43,7 @@ pub struct Source {
     cluster: ClusterId,
     range: KeyRange,
     looks: AtomicU64,
-    /// The keys that have not decoded, and when the last one was met.
-    undecodable: Mutex<(BTreeSet<Bytes>, Instant)>,
+    pub failures: Mutex<Failures>,
 }
 
 #[derive(Default)]
@@ -71,43 +67,36 @@ struct Due {
 
 impl Source {
     pub fn new(client: Client, cluster: ClusterId, range: KeyRange) -> Self {
-        Self { client, cluster, range, looks: AtomicU64::new(0), undecodable: Mutex::default() }
+        Self { client, cluster, range, looks: AtomicU64::new(0), failures: Mutex::default() }
     }
 
     pub fn looks(&self) -> u64 {
         self.looks.load(Ordering::Relaxed)
     }
 
-    /// The next looks pass this key.
-    pub fn note_undecodable(&self, key: &[u8]) {
-        let (keys, met) = &mut *self.undecodable.lock();
-        *met = self.client.host().now();
-        if keys.len() < MAX_UNDECODABLE {
-            keys.insert(Bytes::copy_from_slice(key));
-        }
-    }
-
-    /// The pause counts from the last key. Otherwise the first of many keys would return before the last one is passed.
-    fn undecodable(&self) -> BTreeSet<Bytes> {
-        let (keys, met) = &mut *self.undecodable.lock();
-        if self.client.host().now().since(*met) >= UNDECODABLE_PAUSE {
-            keys.clear();
-        }
-        keys.clone()
-    }
-
-    /// Locks the first free key in a new transaction.
+    /// Locks the first free key in a new transaction. After a failed take, the keys that have never failed go first.
     pub fn look(&self) -> BoxFuture<'_, Result<ControlFlow<Found, Empty>, Error>> {
         Box::pin(async move {
-            self.looks.fetch_add(1, Ordering::Relaxed);
-            let txn = Transaction::new(self.client.cluster().clone(), TxnOptions::default(), None);
-            let mut cursor = Cursor::new(txn.clone(), Plan { skips_locked: true, ..Plan::new(self.range.clone()) });
-            cursor.avoided = self.undecodable();
-            Ok(match cursor.next().await? {
-                Some(pair) => ControlFlow::Break((txn, pair)),
-                // The scan has read at the start timestamp, so each commit that it has missed lies above (T9).
-                None => ControlFlow::Continue(Empty { at: txn.start().await?, skipped: cursor.skipped }),
-            })
+            let failed = self.failures.lock().all_if_fresh();
+            let paused = self.failures.lock().paused(self.client.host().now());
+            if let Some(failed) = failed.filter(|failed| failed.len() > paused.len())
+                && let ControlFlow::Break(found) = self.look_past(failed).await?
+            {
+                return Ok(ControlFlow::Break(found));
+            }
+            self.look_past(paused).await
+        })
+    }
+
+    async fn look_past(&self, avoided: BTreeSet<Bytes>) -> Result<ControlFlow<Found, Empty>, Error> {
+        self.looks.fetch_add(1, Ordering::Relaxed);
+        let txn = Transaction::new(self.client.cluster().clone(), TxnOptions::default(), None);
+        let mut cursor = Cursor::new(txn.clone(), Plan { skips_locked: true, ..Plan::new(self.range.clone()) });
+        cursor.avoided = avoided;
+        Ok(match cursor.next().await? {
+            Some(pair) => ControlFlow::Break((txn, pair)),
+            // The scan has read at the start timestamp, so each commit that it has missed lies above (T9).
+            None => ControlFlow::Continue(Empty { at: txn.start().await?, skipped: cursor.skipped }),
         })
     }
 

@@ -1,20 +1,27 @@
 //! Workers that wait for the keys of a range, and take them one by one (T36).
 
+mod failures;
 mod lookout;
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
+use futures::channel::oneshot;
 use futures::lock::Mutex;
+use layer::unless;
 use types::ClusterId;
 
-use self::lookout::{Lookout, Source};
+use self::lookout::{Found, Lookout, Source};
 use crate::client::Client;
 use crate::error::Error;
 use crate::pending::Pending;
 use crate::transaction::Transaction;
 use crate::typed::{Codec, IntoRange, TypedRange};
+
+/// A key that was found for a caller waits so long for that caller's next poll.
+const PICKUP: Duration = Duration::from_millis(500);
 
 /// Hands the keys of a range to workers: the receiving end of a queue. Consumers of one range may run at all members.
 ///
@@ -26,8 +33,43 @@ pub struct Consumer<K = Bytes, V = Bytes> {
 
 struct Shared {
     source: Source,
-    /// One caller looks for a key, and the other ones wait for this mutex.
+    /// The task of one caller looks for a key, and the other tasks wait for this mutex.
     lookout: Mutex<Lookout>,
+}
+
+/// A key in the hands of a worker. It counts as failed unless its take succeeds, so also after a panic or a timeout.
+struct Attempt<'a> {
+    source: &'a Source,
+    key: Bytes,
+    has_failed: bool,
+}
+
+impl Drop for Attempt<'_> {
+    fn drop(&mut self) {
+        if self.has_failed {
+            self.source.failures.lock().note(&self.key, self.source.client.host().now());
+        }
+    }
+}
+
+impl Shared {
+    /// Waits until a look finds a key. `None` if the caller has come too late for that key. A task waits, and takes the
+    /// key back, so that a caller that is not polled holds neither the lookout nor a key (T38).
+    async fn wait(self: &Arc<Self>) -> Result<Option<Found>, Error> {
+        let (_waiting, mut left) = oneshot::channel::<()>();
+        let (tell, told) = oneshot::channel();
+        let shared = Arc::clone(self);
+        self.source.client.host().spawn(async move {
+            let wait = async { shared.lookout.lock().await.wait(&shared.source).await };
+            let Some(result) = unless(&mut left, wait).await else { return };
+            let offer = result.map(|found| Arc::new(parking_lot::Mutex::new(Some(found))));
+            let _ = tell.send(offer.as_ref().map(Arc::downgrade).map_err(Error::clone));
+            let host = shared.source.client.host();
+            host.before(host.now() + PICKUP, left).await;
+        });
+        let offer = told.await.map_err(|_| Error::closed())??;
+        Ok(offer.upgrade().and_then(|offer| offer.lock().take()))
+    }
 }
 
 impl Client {
@@ -52,8 +94,9 @@ impl<K, V> Consumer<K, V> {
     /// [`Error::Undetermined`]. So reserve the key, and revoke the lease in these two cases: the key then comes back.
     ///
     /// # Errors
-    /// Those of `transact`. [`Error::Undecodable`] names a key that stays in the range. The next calls pass that key,
-    /// and try it again when no such key has come for ten seconds.
+    /// Those of `transact`, and [`Error::Undecodable`]. The key then stays in the range. This consumer passes it for half
+    /// a second, and after each further failure twice as long, up to a minute. A panic of `body`, and a future that is
+    /// dropped during it, count as failures too.
     pub fn take<T, F, B>(&self, body: B) -> Pending<impl Future<Output = Result<T, Error>> + use<K, V, T, F, B>>
     where
         B: FnMut(Transaction, K, V) -> F,
@@ -78,21 +121,32 @@ impl<K, V> Consumer<K, V> {
         let Self { shared, codec } = self.clone();
         Pending(Box::pin(async move {
             loop {
-                let mut found = Some(shared.lookout.lock().await.wait(&shared.source).await?);
+                let look = || async { shared.source.look().await.ok().and_then(ControlFlow::break_value) };
+                // A caller that is always polled late would miss each key of the task.
+                let mut found = match shared.wait().await? {
+                    None => look().await,
+                    found => found,
+                };
                 // The timeout for conflicts begins after the wait.
                 let mut retry = shared.source.client.cluster().retry();
                 while let Some((txn, pair)) = found {
-                    let result = match codec.pair(pair.clone()).inspect_err(|_| shared.source.note_undecodable(&pair.0))
-                    {
+                    let mut attempt = Attempt { source: &shared.source, key: pair.0.clone(), has_failed: true };
+                    let result = match codec.pair(pair) {
                         Ok((key, value)) => body(txn.clone(), key, value).await,
                         Err(error) => Err(E::from(error)),
                     };
                     match txn.conclude(result).await {
-                        ControlFlow::Break(result) => return result,
+                        ControlFlow::Break(Ok(done)) => {
+                            attempt.has_failed = false;
+                            shared.source.failures.lock().forget(&attempt.key);
+                            return Ok(done);
+                        }
+                        ControlFlow::Break(failure) => return failure,
                         ControlFlow::Continue(conflict) => retry.pause_or(conflict).await?,
                     }
+                    attempt.has_failed = false;
                     // Beside the lookout: a rollback shows in no watch.
-                    found = shared.source.look().await.ok().and_then(ControlFlow::break_value);
+                    found = look().await;
                 }
             }
         }))

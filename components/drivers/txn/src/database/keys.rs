@@ -76,8 +76,11 @@ impl Database {
 
     /// Deletes the keys of a range or a table of any size, in transactions of 512 keys. After an error a part may be
     /// gone, so call again. A key that is written meanwhile may stay. [`Transaction::delete_range`] is atomic.
+    ///
+    /// The records of servers stay: those of leases and locks, and the keys of the etcd port. An embedded store
+    /// deletes its records of leases too, so its locks end.
     pub fn delete_range(&self, range: impl IntoRange) -> TxnOperation<'static, ()> {
-        let client = self.client();
+        let client = self.writer();
         let range = range.into_range().range;
         Pending(Box::pin(async move { client?.delete_range(range).await }))
     }

@@ -17,6 +17,7 @@ use types::ClusterId;
 pub use self::leases::LeaseRegistry;
 pub use self::stale::StaleSnapshot;
 use crate::client::Client;
+use crate::closed::Closed;
 use crate::error::Error;
 use crate::leases::{Leases, Reaper};
 use crate::pending::{Pending, TxnOperation};
@@ -37,6 +38,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct Database {
     /// `None` at a store without transactions.
     parts: Option<Arc<DatabaseParts>>,
+    closed: Option<Closed>,
     _owner: Arc<dyn Send + Sync>,
 }
 
@@ -60,7 +62,15 @@ impl Database {
     /// `owner` is dropped with the last clone.
     #[doc(hidden)]
     pub fn new(parts: Option<Arc<DatabaseParts>>, owner: Arc<dyn Send + Sync>) -> Self {
-        Self { parts, _owner: owner }
+        Self { parts, closed: None, _owner: owner }
+    }
+
+    /// The same database for a program at servers. Its writes stay out of their records (T39).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn sparing_records(self) -> Self {
+        let closed = self.parts.as_ref().map(|parts| Closed::new(parts.client.lease_prefix()));
+        Self { closed, ..self }
     }
 
     /// Waits until the cluster gives timestamps and serves a read, for at most `timeout`. For a process that may start
@@ -100,9 +110,29 @@ impl Database {
         }))
     }
 
+    /// A pause on any executor. In the simulator it takes simulated time, so a program needs no timer of its own.
+    ///
+    /// # Errors
+    /// `Request` if the store has no transactions, or is closed before the end.
+    pub fn sleep(&self, time: Duration) -> TxnOperation<'static, ()> {
+        let client = self.client();
+        Pending(Box::pin(async move {
+            let executor = Arc::clone(client?.host().executor());
+            let end = executor.now() + time;
+            executor.sleep_until(end).await;
+            // The timers of a closed store end at once, and a loop with this pause would spin.
+            if executor.now() < end { Err(Error::closed()) } else { Ok(()) }
+        }))
+    }
+
     #[doc(hidden)]
     pub fn client(&self) -> Result<Client, Error> {
         Ok(self.parts()?.client.clone())
+    }
+
+    /// The client for the program's own writes.
+    fn writer(&self) -> Result<Client, Error> {
+        Ok(self.client()?.with_closed(self.closed.clone()))
     }
 
     fn slow_log(&self) -> Option<Arc<SlowLog>> {

@@ -57,7 +57,7 @@ impl Database {
         F: Future<Output = Result<T, E>>,
         E: From<Error>,
     {
-        let client = self.client();
+        let client = self.writer();
         let log = self.slow_log();
         Pending::new(Box::pin(async move {
             let client = client?;
@@ -71,7 +71,7 @@ impl Database {
     /// # Errors
     /// `Request`, when the store has no transactions, or the coordinator gives no timestamp within the timeout.
     pub fn begin(&self, options: TxnOptions) -> TxnOperation<'static, Transaction> {
-        let client = self.client();
+        let client = self.writer();
         Pending::new(Box::pin(async move { client?.begin(options).await }))
     }
 }

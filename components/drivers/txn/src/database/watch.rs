@@ -54,7 +54,7 @@ impl Database {
     /// # Errors
     /// `Request`, when the store has no transactions.
     pub fn consumer<R: IntoRange>(&self, range: R) -> Result<Consumer<R::Key, R::Value>, Error> {
-        self.parts().map(|parts| parts.client.consumer(parts.cluster, range))
+        Ok(self.writer()?.consumer(self.parts()?.cluster, range))
     }
 
     /// Sets or moves a hold. A cursor with this [timestamp](crate::watch::Cursor::timestamp) or a later one then

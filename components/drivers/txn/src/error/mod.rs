@@ -72,7 +72,7 @@ pub enum Error {
     },
     /// A stored key or value is not of the types of its table.
     #[error(
-        "key {key} of table {table:?} does not fit the table's types: {reason}; use the types that wrote it, or delete it"
+        "key {key} of table {table:?} does not fit the table's types: {reason}; a newer program may have written it, so skip it, or use the types that wrote it"
     )]
     Undecodable {
         /// The table's name.
@@ -156,6 +156,21 @@ impl Error {
         matches!(self, Self::Undetermined { .. })
     }
 
+    /// Whether an inserted key has a value. The kind is `Invalid`.
+    pub const fn is_already_exists(&self) -> bool {
+        matches!(self, Self::AlreadyExists { .. })
+    }
+
+    /// Whether a lease has ended, or a lock is lost. The kind is `Invalid`.
+    pub const fn is_lease_ended(&self) -> bool {
+        matches!(self, Self::LeaseEnded { .. })
+    }
+
+    /// Whether a watch must begin again with a snapshot, because its history is collected. The kind is `Invalid`.
+    pub fn is_history_gone(&self) -> bool {
+        matches!(self, Self::Watch(error) if error.is_history_gone())
+    }
+
     pub(crate) fn is_denied(&self) -> bool {
         self.kind() == ErrorKind::Denied
     }
@@ -187,6 +202,11 @@ impl Error {
 
     pub(crate) fn invalid(reason: impl Into<String>) -> Self {
         Self::Request(RequestError::Invalid { reason: reason.into() })
+    }
+
+    /// For a task that its store has dropped.
+    pub(crate) fn closed() -> Self {
+        Self::Request(RequestError::closed("open it again"))
     }
 
     pub(crate) fn locked(lock: &LockInfo) -> Self {
@@ -237,6 +257,21 @@ impl From<RequestError> for Error {
         match error {
             RequestError::Undetermined { reason } => Self::Request(RequestError::ServerIsBusy { reason }),
             refusal => Self::Request(refusal),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn three_errors_of_one_kind_can_be_told_apart() {
+        let gone = WatchError::HistoryGone { oldest: Timestamp(1) }.into();
+        let errors = [Error::AlreadyExists { key: "a".into() }, Error::LeaseEnded { lease: LeaseId(1) }, gone];
+        for (at, error) in errors.iter().enumerate() {
+            let answers = [error.is_already_exists(), error.is_lease_ended(), error.is_history_gone()];
+            assert_eq!((error.kind(), answers), (ErrorKind::Invalid, [0, 1, 2].map(|own| own == at)));
         }
     }
 }

@@ -81,6 +81,11 @@ impl WatchError {
         }
     }
 
+    /// Whether the watch must begin again with a snapshot, because its history is collected. The kind is `Invalid`.
+    pub const fn is_history_gone(&self) -> bool {
+        matches!(self, Self::HistoryGone { .. })
+    }
+
     pub(crate) fn invalid(reason: impl Into<String>) -> Self {
         Self::Invalid { reason: reason.into() }
     }

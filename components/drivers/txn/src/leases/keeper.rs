@@ -105,8 +105,7 @@ impl Keeper {
     /// Completes when the keeper stops for good: with `LeaseEnded`, a lack of rights, or the error of a closed store.
     /// An outage does not stop it.
     pub fn ended(&self) -> Pending<dyn Future<Output = Error> + Send> {
-        let closed = |_| Error::Request(types::RequestError::closed("open it again"));
-        Pending(self.stopped.clone().map(move |error| error.unwrap_or_else(closed)).boxed())
+        Pending(self.stopped.clone().map(|error| error.unwrap_or_else(|_| Error::closed())).boxed())
     }
 
     /// Renews the lease beside the task.

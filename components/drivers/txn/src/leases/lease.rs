@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
+use futures::channel::oneshot;
 use layer::BoxFuture;
+use types::Timestamp;
 
 use super::procedure::{Footprint, GRANT, encode};
 use super::registry::{Leases, TimeToLive, options};
@@ -45,23 +47,29 @@ impl Leases {
     /// # Errors
     /// The same, and `AlreadyExists`.
     pub fn grant_as(&self, id: LeaseId, ttl: Duration) -> BoxFuture<'_, Result<Lease, Error>> {
-        self.grant_to(id, ttl, &[])
+        Box::pin(async move { self.grant_to(id, ttl, &[]).await.map(|_| self.lease(id)) })
     }
 
-    /// The same, with the name of a user as the value of `l/id` (J15).
+    /// The same, with the name of a user as the value of `l/id` (J15). Returns the timestamp of the commit.
     #[doc(hidden)]
-    pub fn grant_to<'a>(&'a self, id: LeaseId, ttl: Duration, owner: &'a [u8]) -> BoxFuture<'a, Result<Lease, Error>> {
+    pub fn grant_to<'a>(
+        &'a self,
+        id: LeaseId,
+        ttl: Duration,
+        owner: &'a [u8],
+    ) -> BoxFuture<'a, Result<Timestamp, Error>> {
         Box::pin(async move {
             // Only a process with a reaper knows the number of leases.
             check_grant(&self.records, ttl)?;
             let footprint =
                 Footprint { keys: vec![self.records.living(id), self.records.countdown(id)], ranges: Vec::new() };
             let numbers = encode([id.0, ttl.as_nanos().div_ceil(1_000_000) as u64]);
-            let done = self.submit(GRANT, [&numbers[..], owner].concat().into(), &footprint).await?;
-            if done.is_none() {
-                self.client.transact_with(options(), |txn| async move { txn.grant_to(id, ttl, owner).await }).await?;
+            if let Some(done) = self.submit(GRANT, [&numbers[..], owner].concat().into(), &footprint).await? {
+                return Ok(done.at);
             }
-            Ok(self.lease(id))
+            let grant = |txn: Transaction| async move { txn.grant_to(id, ttl, owner).await.map(|()| txn) };
+            let txn = self.client.transact_with(options(), grant).await?;
+            Ok(txn.commit_ts().expect("the transaction is committed"))
         })
     }
 
@@ -85,12 +93,20 @@ impl Lease {
         Pending(self.leases.keep_alive(self.id))
     }
 
-    /// Ends the lease now, and deletes its keys. Returns false if the lease had ended before.
+    /// Ends the lease now, and deletes its keys. Returns false if the lease had ended before. The work goes on if the
+    /// future is dropped after its first poll.
     ///
     /// # Errors
     /// Those of a transaction. The call may simply be repeated.
     pub fn revoke(&self) -> TxnOperation<'_, bool> {
-        Pending(async move { Ok(self.leases.revoke(self.id).await?.is_some()) }.boxed())
+        let revoke = async move {
+            let (sender, result) = oneshot::channel();
+            let Self { leases, id } = self.clone();
+            // A task: the revoke may hold a range lock, and the caller may stop polling (T38).
+            self.leases.client.cluster().clean_up(async move { drop(sender.send(leases.revoke(id).await)) });
+            Ok(result.await.map_err(|_| Error::closed())??.is_some())
+        };
+        Pending(revoke.boxed())
     }
 
     /// How long the lease still lives; `None` if it has ended.

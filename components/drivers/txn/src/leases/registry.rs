@@ -7,7 +7,7 @@ use bytes::Bytes;
 use layer::BoxFuture;
 use proto::txn::{RenewalRequest, RenewalResponse};
 use types::range::ReadableKey;
-use types::{ClusterId, KeyRange, planted, successor};
+use types::{ClusterId, KeyRange, Timestamp, planted, successor};
 
 use super::procedure::{Footprint, RENEW, RENEW_ON_CREDIT, decode, encode};
 use crate::claims::{Attachment, claims};
@@ -118,8 +118,12 @@ impl Leases {
     /// # Errors
     /// Those of a read. The same holds for the other questions.
     pub async fn time_to_live(&self, id: LeaseId) -> Result<Option<TimeToLive>, Error> {
-        let txn = self.client.begin(options()).await?;
-        let now = txn.start().await?;
+        self.time_to_live_at(id, self.client.timestamp().await?).await
+    }
+
+    /// The same at a timestamp that the oracle has just given.
+    pub async fn time_to_live_at(&self, id: LeaseId, now: Timestamp) -> Result<Option<TimeToLive>, Error> {
+        let txn = Transaction::new(self.client.cluster().clone(), options(), Some(now));
         let living = self.countdown(&txn, id).await?.filter(|countdown| !countdown.has_ended());
         let Some(countdown) = living else { return Ok(None) };
         // A greater age is a jump of the timestamps or an outage, or a reaper would have written a checkpoint.
@@ -139,7 +143,12 @@ impl Leases {
 
     /// The first `limit` keys that the end of a lease would delete now, in their order.
     pub async fn keys(&self, id: LeaseId, limit: usize) -> Result<Vec<Bytes>, Error> {
-        let snapshot = self.snapshot().await?;
+        self.keys_at(id, limit, self.client.timestamp().await?).await
+    }
+
+    /// The same at a timestamp.
+    pub async fn keys_at(&self, id: LeaseId, limit: usize, at: Timestamp) -> Result<Vec<Bytes>, Error> {
+        let snapshot = self.client.snapshot(at);
         let mut rest = Some(KeyRange::prefix(self.records.listed(id, &[])));
         let mut keys = Vec::new();
         while let Some(range) = rest.filter(|_| keys.len() < limit) {

@@ -142,6 +142,16 @@ impl Buffer {
         first_key(&self.adds, range, Direction::Forward).cloned()
     }
 
+    /// The smallest keys with additions that wait.
+    pub fn added_keys(&self, limit: usize) -> Vec<Bytes> {
+        self.adds.keys().take(limit).cloned().collect()
+    }
+
+    /// The keys that are written without a pessimistic lock.
+    pub fn unlocked_keys(&self) -> impl Iterator<Item = &Bytes> {
+        self.entries.iter().filter(|(_, entry)| entry.locked.is_none()).map(|(key, _)| key)
+    }
+
     pub fn write(&mut self, key: Bytes, write: Write) -> Result<(), Error> {
         let size = |write: &Write| key.len() + write.value().map_or(0, Bytes::len);
         check_size("key", key.len(), MAX_KEY_BYTES)?;

@@ -44,8 +44,8 @@ pub struct Commit {
 
 impl Commit {
     /// Commits. A task removes the locks afterwards, unless the outcome is unknown: then the next request that meets
-    /// them decides.
-    pub async fn run(mut self) -> Result<(Timestamp, Protocol), Error> {
+    /// them decides. `lost_at` gets the key of a conflict, if the transaction writes that key.
+    pub async fn run(mut self, lost_at: &mut Option<Bytes>) -> Result<(Timestamp, Protocol), Error> {
         if let Some(command) = self.command()
             && let Some(commit_ts) = Box::pin(self.commit_at_leader(command)).await?
         {
@@ -57,6 +57,9 @@ impl Commit {
             Either::Right(((), decision)) => decision.await,
         };
         let Self { keys, protocol, for_update_ts, .. } = self;
+        if let Err(Error::Conflict { key }) = &result {
+            *lost_at = keys.binary_search(key).ok().map(|at| keys[at].clone());
+        }
         let has_locks = protocol != Protocol::OnePhase || result.is_err() && for_update_ts != Timestamp::ZERO;
         let outcome = match &result {
             Ok(commit_ts) => Some(Outcome::Committed(*commit_ts)),

@@ -11,7 +11,7 @@ use types::range::{HexKey, copied};
 use types::{Timestamp, planted};
 
 use super::Transaction;
-use super::buffer::Tie;
+use super::buffer::{Tie, Write};
 use crate::error::Error;
 use crate::lease_records::{
     Countdown, LeaseId, MAX_LEASE_TTL, MAX_LEASES, MIN_LEASE_TTL, Ownership, Records, Reserved, SharedLease,
@@ -110,7 +110,7 @@ impl Transaction {
                 return Err(refusal("its value has more than 64 KiB; keep large data under another key"));
             }
             self.detach(std::slice::from_ref(&key)).await?;
-            self.insert(self.records()?.listed(lease, &key), Reserved(value).encode());
+            self.0.write(self.records()?.listed(lease, &key), Write::Insert(copied(Reserved(value).encode())));
             self.delete(&key);
             Ok(())
         })
@@ -134,7 +134,7 @@ impl Transaction {
                     "lease {lease} has not reserved key \"{key}\": acknowledge a key once, with the lease that reserved it"
                 )));
             }
-            self.delete(entry);
+            self.0.write(entry, Write::Delete);
             Ok(())
         })
     }
@@ -185,7 +185,7 @@ impl Transaction {
         } else if records.is_record(key) {
             return Err(Error::invalid(format!("key {} has the prefix of the leases: use another key", HexKey(key))));
         }
-        Ok(())
+        self.check_open(key)
     }
 
     async fn require(&self, lease: LeaseId) -> Result<(), Error> {
@@ -208,8 +208,8 @@ impl Transaction {
         let found = self.0.batch_get(keys.iter().map(|key| records.ownership(key)).collect()).await?;
         for (key, record) in keys.iter().zip(found) {
             if let Some(ownership) = record.as_deref().and_then(Ownership::decode) {
-                self.delete(records.listed(ownership.lease, key));
-                self.delete(records.ownership(key));
+                self.0.write(records.listed(ownership.lease, key), Write::Delete);
+                self.0.write(records.ownership(key), Write::Delete);
             }
         }
         Ok(())
@@ -231,10 +231,10 @@ impl Transaction {
         let records = self.records()?;
         let ((), earlier) = try_join(self.require(lease), self.lease_of(key)).await?;
         if let Some(earlier) = earlier {
-            self.delete(records.listed(earlier, key));
+            self.0.write(records.listed(earlier, key), Write::Delete);
         }
-        self.put(records.listed(lease, key), []);
-        self.put(records.ownership(key), ownership.encode());
+        self.0.write(records.listed(lease, key), Write::Put(Bytes::new()));
+        self.0.write(records.ownership(key), Write::Put(copied(ownership.encode())));
         self.put(key, value);
         Ok(())
     }
@@ -254,8 +254,8 @@ impl Transaction {
         let records = self.records()?;
         check_grant(records, ttl)?;
         let start_ts = self.start().await?;
-        self.insert(records.living(id), owner);
-        self.insert(records.countdown(id), Countdown::full(ttl, start_ts).encode());
+        self.0.write(records.living(id), Write::Insert(copied(owner)));
+        self.0.write(records.countdown(id), Write::Insert(copied(Countdown::full(ttl, start_ts).encode())));
         Ok(())
     }
 

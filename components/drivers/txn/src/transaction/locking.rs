@@ -1,5 +1,7 @@
 //! How a transaction takes pessimistic locks: with a wait (T22, T24), or only if the key is free (T34).
 
+use std::sync::atomic::Ordering;
+
 use bytes::Bytes;
 use futures::channel::oneshot;
 use futures::future::select;
@@ -11,10 +13,11 @@ use super::options::Isolation;
 use super::owner::{Owner, Tried};
 use super::state::Locks;
 use super::validate::validate;
+use crate::crowd::{Turn, Wait};
 use crate::error::Error;
 
 /// What a request does at a key that another transaction holds.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 enum IfHeld {
     Wait,
     Skip,
@@ -45,29 +48,36 @@ impl TxnCore {
 
     /// The caller must end the transaction after an error: the lock may exist.
     async fn lock(&self, key: &Bytes, if_held: IfHeld) -> Result<Holder, Error> {
-        let _turn = self.locking.lock().await;
-        let start_ts = self.start().await?;
+        let _one_at_a_time = self.locking.lock().await;
         self.with_open(|open| open.check_locks())??;
         if self.with_open(|open| open.buffer.is_locked(key))? {
             return Ok(Holder::Own);
         }
+        // Before the start timestamp: the store reads all versions above that timestamp.
+        let turn = if if_held == IfHeld::Wait { self.take_turn(key).await? } else { None };
+        let start_ts = self.start().await?;
         let (mut owner, for_update_ts) = self.with_open(|open| {
             let owner = self.owner(key.clone(), start_ts);
-            let first = Locks { owner, for_update_ts: start_ts, pending: None, heartbeats: None };
+            let first = Locks { owner, for_update_ts: start_ts, pending: Vec::new(), heartbeats: None };
             let locks = open.locks.get_or_insert(first);
-            locks.pending = Some(key.clone());
+            locks.pending = vec![key.clone()];
             (locks.owner.clone(), locks.for_update_ts)
         })?;
         let (value, for_update_ts) = match if_held {
-            IfHeld::Wait => owner.lock(key, for_update_ts).await?,
+            IfHeld::Wait => {
+                let time = turn.as_ref().map_or(self.cluster.timeout(), |turn| turn.left);
+                owner.lock(key, for_update_ts, time).await.inspect_err(|error| self.note_refusal(error))?
+            }
             IfHeld::Skip => match owner.try_lock(key, for_update_ts).await? {
                 Tried::Locked(value, for_update_ts) => (Some(value), for_update_ts),
                 Tried::Held => return self.forget_request(key).map(|()| Holder::Other),
                 Tried::Absent => return self.forget_request(key).map(|()| Holder::None),
             },
         };
-        let heartbeats = (*key == owner.primary).then(|| start_heartbeats(owner.clone()));
-        if self.with_open(|_| ()).is_err() {
+        turn.into_iter().for_each(Turn::succeed);
+        let is_committing = self.with_open(|open| open.is_committing);
+        let heartbeats = (*key == owner.primary && is_committing == Ok(false)).then(|| start_heartbeats(owner.clone()));
+        if is_committing.is_err() {
             // A clone has ended the transaction during the wait, so its release came before this lock.
             owner.resolver().unlock(std::slice::from_ref(key)).await?;
         }
@@ -75,17 +85,37 @@ impl TxnCore {
         self.move_snapshot(for_update_ts).await?;
         self.with_open(|open| {
             let heartbeats = heartbeats.or(open.locks.take().and_then(|locks| locks.heartbeats));
-            open.locks = Some(Locks { owner, for_update_ts, pending: None, heartbeats });
+            open.locks = Some(Locks { owner, for_update_ts, pending: Vec::new(), heartbeats });
             open.buffer.lock(key.clone(), value)
         })??;
         Ok(Holder::Own)
+    }
+
+    /// Waits behind the other transactions of this process that want the lock (T37). The owner of a range lock goes
+    /// first.
+    async fn take_turn(&self, key: &Bytes) -> Result<Option<Turn<'_>>, Error> {
+        if self.cluster.range_lock != 0 {
+            return Ok(None);
+        }
+        let wait = if self.with_open(|open| open.locks.is_some())? { Wait::FurtherLock } else { Wait::FirstLock };
+        // Commits without a caller must not pile up in a queue that moves.
+        let is_awaited = || !self.is_abandoned.load(Ordering::Relaxed);
+        let turn = Turn::take(&self.cluster, (wait, key.clone()), self.cluster.deadline(), &is_awaited).await;
+        self.state.lock().has_queued |= turn.has_waited;
+        Ok(Some(turn))
+    }
+
+    fn note_refusal(&self, error: &Error) {
+        if !matches!(error, Error::Request(_)) {
+            let _ = self.with_open(|open| open.note_answer());
+        }
     }
 
     /// For a request that has certainly taken no lock. If it was the first one, the next key becomes the primary key.
     fn forget_request(&self, key: &Bytes) -> Result<(), Error> {
         self.with_open(|open| {
             let others = open.locks.take().filter(|locks| locks.owner.primary != *key);
-            open.locks = others.map(|locks| Locks { pending: None, ..locks });
+            open.locks = others.map(|locks| Locks { pending: Vec::new(), ..locks });
         })
     }
 

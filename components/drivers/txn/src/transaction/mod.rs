@@ -5,6 +5,7 @@
 
 mod buffer;
 mod commit;
+mod counters;
 mod cursor;
 mod detached;
 mod leased;
@@ -20,6 +21,7 @@ mod validate;
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -116,17 +118,17 @@ impl Transaction {
 
     /// Sets the value of a key.
     pub fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
-        self.0.write(copied(key), Write::Put(copied(value)));
+        self.write(copied(key), Write::Put(copied(value)));
     }
 
     /// Sets the value of a key that has none. Otherwise the commit fails with [`Error::AlreadyExists`].
     pub fn insert(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
-        self.0.write(copied(key), Write::Insert(copied(value)));
+        self.write(copied(key), Write::Insert(copied(value)));
     }
 
     /// Deletes a key. After an [`insert`](Self::insert) of the key, it takes that insert back.
     pub fn delete(&self, key: impl AsRef<[u8]>) {
-        self.0.write(copied(key), Write::Delete);
+        self.write(copied(key), Write::Delete);
     }
 
     /// Adds to a counter: an `i64` in 8 big-endian bytes. A missing key counts as zero. Adders of one key do not
@@ -139,7 +141,20 @@ impl Transaction {
     }
 
     pub(crate) fn add_with(&self, key: Bytes, add: Add) {
-        self.0.change(|buffer| buffer.add(key, add));
+        self.0.change(|buffer| self.check_open(&key).and_then(|()| buffer.add(key, add)));
+    }
+
+    fn write(&self, key: Bytes, write: Write) {
+        self.0.change(|buffer| self.check_open(&key).and_then(|()| buffer.write(key, write)));
+    }
+
+    fn check_open(&self, key: &[u8]) -> Result<(), Error> {
+        self.0.cluster.closed.as_ref().map_or(Ok(()), |closed| closed.check(key))
+    }
+
+    /// Whether a key is one of the servers' records, and this transaction must not write it.
+    pub(crate) fn is_closed(&self, key: &[u8]) -> bool {
+        self.0.cluster.closed.as_ref().is_some_and(|closed| closed.prefix_of(key).is_some())
     }
 
     /// Ends a procedure's transaction without a commit, and gives its writes.
@@ -166,9 +181,11 @@ impl Transaction {
     /// will be.
     pub fn commit(self) -> TxnOperation<'static, Timestamp> {
         // The block delays the `Detached`: a commit that is dropped before its first poll must not begin.
-        Pending(
-            async move { Detached::new(self.0.cluster.host().executor(), Arc::clone(&self.0).commit()).await }.boxed(),
-        )
+        let commit = async move {
+            let _caller = Caller(&self.0);
+            Detached::new(self.0.cluster.host().executor(), Arc::clone(&self.0).commit()).await
+        };
+        Pending(commit.boxed())
     }
 
     /// Drops the writes, and frees the locks. Does nothing after a commit.
@@ -218,6 +235,15 @@ impl Transaction {
         let has_lost = matches!(&self.0.state.lock().phase, Phase::Failed(error) if error.is_conflict());
         self.rollback().await;
         if has_lost { ControlFlow::Continue(error) } else { ControlFlow::Break(Err(error)) }
+    }
+}
+
+/// The caller of a commit.
+struct Caller<'a>(&'a TxnCore);
+
+impl Drop for Caller<'_> {
+    fn drop(&mut self) {
+        self.0.is_abandoned.store(true, Ordering::Relaxed);
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
 use layer::BoxFuture;
@@ -12,7 +13,7 @@ use super::buffer::{Buffer, Write};
 use super::commit::Commit;
 use super::options::{Isolation, TxnOptions};
 use super::owner::Owner;
-use super::state::{Open, Phase, State};
+use super::state::{Locks, Open, Phase, State};
 use crate::cluster::{ClusterSession, Direction};
 use crate::error::Error;
 use crate::snapshot::{Pairs, Snapshot, through};
@@ -24,13 +25,22 @@ pub struct TxnCore {
     pub state: Mutex<State>,
     /// Locks are taken one at a time, so the primary key is locked before another lock names it.
     pub locking: futures::lock::Mutex<()>,
+    /// Whether the caller of the commit has gone.
+    pub is_abandoned: AtomicBool,
 }
 
 impl TxnCore {
     pub fn new(cluster: ClusterSession, options: TxnOptions, start_ts: Option<Timestamp>) -> Self {
-        let state =
-            Mutex::new(State { start_ts, moved_to: None, phase: Phase::Open(Open::default()), footprint: Vec::new() });
-        Self { cluster, options, state, locking: futures::lock::Mutex::new(()) }
+        let phase = Phase::Open(Open::default());
+        let state = Mutex::new(State {
+            start_ts,
+            moved_to: None,
+            phase,
+            footprint: Vec::new(),
+            lost_at: None,
+            has_queued: false,
+        });
+        Self { cluster, options, state, locking: futures::lock::Mutex::new(()), is_abandoned: AtomicBool::new(false) }
     }
 
     pub fn with_open<T>(&self, work: impl FnOnce(&mut Open) -> T) -> Result<T, Error> {
@@ -170,21 +180,16 @@ impl TxnCore {
         Box::pin(async move {
             let _unfinished = self.cluster.unfinished();
             let open = loop {
-                let added = {
+                {
                     let mut state = self.state.lock();
-                    let buffer = state.open().ok().map(|open| &open.buffer);
-                    let added = buffer.and_then(|buffer| buffer.first_added(&KeyRange::all()));
-                    if added.is_none() && buffer.is_none_or(|buffer| buffer.ties.is_empty()) {
+                    let has_work = |open: &mut Open| {
+                        open.buffer.first_added(&KeyRange::all()).is_some() || !open.buffer.ties.is_empty()
+                    };
+                    if !state.open().is_ok_and(has_work) {
                         break state.leave(Phase::Committing);
                     }
-                    added
-                };
-                // In the order of the keys, and records last, so adders close no cycle (T33).
-                let result = match added {
-                    Some(key) => self.get_for_update(key).await.map(drop),
-                    None => Box::pin(self.settle_ties()).await,
-                };
-                result.unwrap_or_else(|error| self.fail(error));
+                }
+                Box::pin(self.prepare_commit()).await.unwrap_or_else(|error| self.fail(error));
             };
             if let Some(open) = open {
                 self.note_footprint(&open);
@@ -203,7 +208,7 @@ impl TxnCore {
 
     async fn end(&self, open: Open) -> Result<Phase, Error> {
         let duplicate = open.buffer.duplicate().map(|key| Error::AlreadyExists { key: key.clone() });
-        if let Some(error) = open.check_locks().err().or(duplicate) {
+        if let Some(error) = open.check_all_locks().err().or(duplicate) {
             self.release(open);
             return Err(error);
         }
@@ -219,15 +224,21 @@ impl TxnCore {
         self.state.lock().start_ts = Some(start_ts);
         let (reads, mutations) = (buffer.unchecked_reads(), buffer.into_mutations());
         let keys: Vec<Bytes> = mutations.iter().map(|(mutation, _)| mutation.key.clone()).collect();
-        let (mut owner, for_update_ts, _heartbeats) = match locks {
-            Some(locks) => (locks.owner, locks.for_update_ts, locks.heartbeats),
-            None => (self.owner(keys[0].clone(), start_ts), Timestamp::ZERO, None),
+        let (mut owner, for_update_ts) = match locks {
+            Some(Locks { owner, for_update_ts, heartbeats, .. }) => {
+                // The commit has its own heartbeats, which end when it is not polled (T38).
+                drop(heartbeats);
+                (owner, for_update_ts)
+            }
+            None => (self.owner(keys[0].clone(), start_ts), Timestamp::ZERO),
         };
         owner.fit_ttl(keys.len());
         let is_start_fresh = known.is_none();
         let protocol = self.options.commit;
         let commit = Commit { owner, keys, mutations, for_update_ts, reads, is_start_fresh, protocol };
-        let (commit_ts, protocol) = commit.run().await?;
+        let mut lost_at = None;
+        let result = commit.run(&mut lost_at).await;
+        let (commit_ts, protocol) = result.inspect_err(|_| self.state.lock().lost_at = lost_at)?;
         if !shared_leases.is_empty() {
             self.cluster.lease_records()?.share(shared_leases, commit_ts);
         }

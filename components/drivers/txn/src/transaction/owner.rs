@@ -110,9 +110,10 @@ impl Owner {
         &mut self,
         key: &Bytes,
         mut for_update_ts: Timestamp,
+        time: Duration,
     ) -> Result<(Option<Bytes>, Timestamp), Error> {
         let host = self.cluster.host();
-        let retry = self.cluster.retry();
+        let retry = self.cluster.retry_for(time);
         loop {
             let wait = (retry.left() / 2).clamp(MIN_ROUND, MAX_WAIT);
             let wait_timeout = if self.has_met_dead_lock { NO_WAIT } else { wait.as_millis() as i64 };
@@ -145,6 +146,26 @@ impl Owner {
                 return Err(failure);
             }
         }
+    }
+
+    /// Takes the locks of the first of some sorted keys, as far as they share a region, without a wait. Returns their
+    /// newest values. After `None` a key has refused, and the keys before it may be locked (T25).
+    pub async fn lock_all(
+        &self,
+        keys: &[Bytes],
+        for_update_ts: Timestamp,
+    ) -> Result<Option<Vec<Option<Bytes>>>, Error> {
+        let request = |count: usize| {
+            let mutations = keys[..count].iter().map(lock_of).collect();
+            Some(PessimisticLockRequest { mutations, ..self.lock_request(&keys[0], for_update_ts) })
+        };
+        let (count, response) = self.cluster.call_first(keys, &UndeterminedFlag::default(), &request).await?;
+        let Some(PessimisticLockResponse { values, not_founds, .. }) = response.filter(|it| it.errors.is_empty())
+        else {
+            return Ok(None);
+        };
+        Error::require(values.len() == count && not_founds.len() == count, "each locked key has a value or none")?;
+        Ok(Some(values.into_iter().zip(not_founds).map(|(value, is_absent)| (!is_absent).then_some(value)).collect()))
     }
 
     /// Takes the pessimistic lock of a key that has a value, unless another transaction holds the key (T34).
@@ -198,7 +219,7 @@ impl Owner {
     fn lock_request(&self, key: &Bytes, for_update_ts: Timestamp) -> PessimisticLockRequest {
         PessimisticLockRequest {
             context: Some(Context { request_source: mvcc::LOCKS_ONCE_SOURCE.to_owned(), ..Default::default() }),
-            mutations: vec![Mutation { op: Op::PessimisticLock as i32, key: key.clone(), ..Default::default() }],
+            mutations: vec![lock_of(key)],
             primary_lock: self.primary.clone(),
             start_version: self.start_ts.get(),
             lock_ttl: self.ttl_ms(),
@@ -210,6 +231,10 @@ impl Owner {
             ..Default::default()
         }
     }
+}
+
+fn lock_of(key: &Bytes) -> Mutation {
+    Mutation { op: Op::PessimisticLock as i32, key: key.clone(), ..Default::default() }
 }
 
 fn value_in(mut response: PessimisticLockResponse) -> Option<Bytes> {

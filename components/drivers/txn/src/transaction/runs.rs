@@ -1,6 +1,7 @@
-//! The runs of one transaction, until it has won (T22, A4).
+//! The runs of one transaction, until it has won (T22, T37, A4).
 
 use std::pin::pin;
+use std::time::Duration;
 
 use layer::Retry;
 use layer::slow::{Phase, during, note_obstacle};
@@ -9,12 +10,16 @@ use types::KeyRange;
 use super::state::Phase::Failed;
 use super::{Transaction, TxnOptions};
 use crate::cluster::ClusterSession;
+use crate::crowd::{Turn, Wait};
 use crate::error::Error;
 use crate::range_lock::{Mode, RangeLock};
 use crate::ranges::joined;
 
 /// After each of so many losses, a transaction with range locks gets a new timeout, and locks that live twice as long.
+/// One that has waited in a crowd gets the new timeout too.
 const FAVOURED_LOSSES: u32 = 3;
+/// A run with less time gives way to no other one: it might get no further run.
+const TIME_TO_GIVE_WAY: Duration = Duration::from_millis(100);
 
 /// Begins the runs of a transaction. Drop it as soon as the outcome is known: other writers may wait for that.
 pub struct Runs<'a> {
@@ -25,11 +30,13 @@ pub struct Runs<'a> {
     /// The keys that the next run locks.
     ranges: Vec<KeyRange>,
     lock: Option<RangeLock>,
+    /// From the first loss at a written key to the end.
+    turn: Option<Turn<'a>>,
 }
 
 impl<'a> Runs<'a> {
     pub(crate) fn new(cluster: &'a ClusterSession, options: TxnOptions) -> Self {
-        Self { cluster, options, retry: cluster.retry(), losses: 0, ranges: Vec::new(), lock: None }
+        Self { cluster, options, retry: cluster.retry(), losses: 0, ranges: Vec::new(), lock: None, turn: None }
     }
 
     /// Lets all further runs lock these keys too.
@@ -50,6 +57,26 @@ impl<'a> Runs<'a> {
         Ok(Transaction::new(cluster, self.options.clone(), None))
     }
 
+    /// Ends a first run with a conflict if it writes a key for which others wait. New transactions would starve them.
+    pub(crate) fn give_way(&self, txn: &Transaction) {
+        let crowds = self.cluster.crowds();
+        if !crowds.has_losers() || self.losses > 0 || self.options.range_locks || self.retry.left() < TIME_TO_GIVE_WAY {
+            return;
+        }
+        let wanted =
+            txn.0.with_open(|open| open.buffer.unlocked_keys().find(|key| crowds.has_waiting_loser(key)).cloned());
+        if let Ok(Some(key)) = wanted {
+            txn.0.state.lock().lost_at = Some(key.clone());
+            txn.fail(Error::Conflict { key });
+        }
+    }
+
+    pub(crate) fn win(&mut self) {
+        if let Some(turn) = self.turn.take() {
+            turn.succeed();
+        }
+    }
+
     /// Takes a run that has ended with a conflict, and pauses.
     ///
     /// # Errors
@@ -67,7 +94,18 @@ impl<'a> Runs<'a> {
                 self.options.lock_ttl = Some(self.options.ttl().saturating_mul(2));
                 self.retry = self.cluster.retry();
             }
+        } else if self.losses <= FAVOURED_LOSSES && txn.0.state.lock().has_queued {
+            self.retry = self.cluster.retry();
         }
-        during(Phase::Conflict, pin!(self.retry.pause_or(conflict))).await
+        during(Phase::Conflict, pin!(self.retry.pause_or(conflict))).await?;
+        let lost_at = txn.0.state.lock().lost_at.take();
+        if let Some(key) = lost_at.filter(|_| self.turn.is_none() && !self.options.range_locks) {
+            let deadline = self.cluster.host().now() + self.retry.left();
+            let turn = Box::pin(Turn::take(self.cluster, (Wait::NextRun, key), deadline, &|| true));
+            let turn = during(Phase::Conflict, turn).await;
+            self.retry = self.cluster.retry_for(turn.left);
+            self.turn = Some(turn);
+        }
+        Ok(())
     }
 }

@@ -22,6 +22,10 @@ pub struct State {
     pub phase: Phase,
     /// What a transaction with range locks has used, once it has ended.
     pub footprint: Vec<KeyRange>,
+    /// The written key at which the commit has had a conflict.
+    pub lost_at: Option<Bytes>,
+    /// Whether it has waited for a lock behind other transactions of its process (T37).
+    pub has_queued: bool,
 }
 
 pub enum Phase {
@@ -36,6 +40,10 @@ pub enum Phase {
 pub struct Open {
     pub buffer: Buffer,
     pub locks: Option<Locks>,
+    /// Keys that may have a lock of which the buffer does not know. Their requests have been answered.
+    pub asked: Vec<Bytes>,
+    /// Whether the commit has begun to take its locks.
+    pub is_committing: bool,
     /// The leases that `put_for` has granted in this transaction.
     pub shared_leases: Vec<SharedLease>,
     /// The lease of `put_for` for each time to live, so that such keys end together (X14).
@@ -48,8 +56,8 @@ pub struct Locks {
     pub owner: Owner,
     /// The largest timestamp at which a locked key was read.
     pub for_update_ts: Timestamp,
-    /// A key whose lock was requested, and may exist.
-    pub pending: Option<Bytes>,
+    /// The sorted keys of a request without an answer. Their locks may exist, or may still come.
+    pub pending: Vec<Bytes>,
     /// Heartbeats go on until this is dropped.
     pub heartbeats: Option<oneshot::Sender<()>>,
 }
@@ -81,11 +89,24 @@ impl Open {
     /// Fails if the caller has dropped a request for a lock. That lock may exist, and would pass the check of its key's
     /// prewrite.
     pub fn check_locks(&self) -> Result<(), Error> {
-        match self.locks {
-            Some(Locks { pending: Some(_), .. }) => Err(Error::aborted(
+        match &self.locks {
+            Some(locks) if !locks.pending.is_empty() => Err(Error::aborted(
                 "a get_for_update or a locking scan was not awaited to its end: begin a new transaction",
             )),
             _ => Ok(()),
+        }
+    }
+
+    /// The same before the prewrites. A clone may have replaced an add after a request for its lock.
+    pub fn check_all_locks(&self) -> Result<(), Error> {
+        let unknown = self.asked.iter().find(|key| !self.buffer.is_locked(key));
+        unknown.map_or_else(|| self.check_locks(), |key| Err(Error::Conflict { key: key.clone() }))
+    }
+
+    /// The request for the pending locks has ended at its store.
+    pub fn note_answer(&mut self) {
+        if let Some(locks) = &mut self.locks {
+            self.asked.append(&mut locks.pending);
         }
     }
 
@@ -93,10 +114,13 @@ impl Open {
     pub fn release(self) -> Option<BoxFuture<'static, ()>> {
         let Locks { owner, pending, .. } = self.locks?;
         let mut keys = self.buffer.locked_keys();
-        keys.extend(pending);
+        keys.extend(self.asked.into_iter().chain(pending.iter().cloned()));
         keys.sort();
+        keys.dedup();
         Some(Box::pin(async move {
             let _ = owner.resolver().unlock(&keys).await;
+            // The release may have overtaken a request for a lock. A rollback record refuses that request (T38).
+            let _ = owner.resolver().bar(&pending).await;
         }))
     }
 }

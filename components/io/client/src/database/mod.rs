@@ -211,7 +211,7 @@ fn open(
     let client = Client::new(Host::new(connection.clone(), connection.clone()), connection.clone());
     let parts = parts(client.with_timeout(timeout), &connection.links.pd, Some(hello));
     connection.spawn(Box::pin(follow_leases(connection.links.clone(), space, Arc::downgrade(&parts))));
-    Database::new(Some(Arc::clone(&parts)), Arc::new(Closer { parts, _server: server }))
+    Database::new(Some(Arc::clone(&parts)), Arc::new(Closer { parts, _server: server })).sparing_records()
 }
 
 async fn follow_leases(links: GrpcLinks, space: Option<String>, parts: Weak<DatabaseParts>) {
