@@ -3,10 +3,11 @@
 use std::cell::Cell;
 
 use bytes::Bytes;
-use futures::future::try_join_all;
+use futures::future::{join, try_join_all};
+use mvcc::Request;
 use types::KeyRange;
 
-use super::world::World;
+use super::world::{SECOND, World};
 use crate::{Error, Protocol, Transaction};
 
 fn number(number: i64) -> Bytes {
@@ -114,4 +115,44 @@ fn a_stream_over_the_sum_conflicts_only_at_other_keys() {
             assert_eq!(world.run(txn.commit()).err(), expected, "{is_reverse} {written}");
         }
     }
+}
+
+fn counters() -> Vec<String> {
+    Vec::from_iter((0..1000).map(|at| format!("k{at:03}")))
+}
+
+#[test]
+fn a_thousand_counters_take_few_requests_also_past_a_busy_one() {
+    for (is_busy, most) in [(false, 10), (true, 40)] {
+        let mut world = World::new(&["k300"]);
+        world.write(|txn| txn.add("k700", 10)).unwrap();
+        let (other, txn) = (world.begin(Protocol::OnePhase), world.begin(Protocol::OnePhase));
+        if is_busy {
+            other.add("k500", 100);
+            world.run(other.get("k500")).unwrap();
+        }
+        counters().into_iter().for_each(|key| txn.add(key, 1));
+        let pause = world.client.host().sleep(SECOND / 2);
+        let late = async {
+            pause.await;
+            other.commit().await
+        };
+        let (first, second) = world.run(join(txn.commit(), late));
+        assert_eq!((first.err(), second.err()), (None, None));
+        let requests = world.count(|sent| matches!(sent, Request::PessimisticLock(_)));
+        assert!(requests <= most, "{requests}");
+        let mut expected = vec![Some(number(1)); 1000];
+        (expected[500], expected[700]) = (Some(number(if is_busy { 101 } else { 1 })), Some(number(11)));
+        let reader = world.begin(Protocol::OnePhase);
+        assert_eq!(world.run(reader.get_many(counters())), Ok(expected));
+    }
+}
+
+#[test]
+fn an_overflow_among_many_counters_leaves_no_lock() {
+    let mut world = World::new(&[]);
+    world.write(|txn| txn.add("k100", i64::MAX)).unwrap();
+    let error = world.write(|txn| counters().into_iter().for_each(|key| txn.add(key, 1))).unwrap_err();
+    assert!(matches!(error, Error::CannotAdd { .. }), "{error}");
+    assert_eq!(world.locks(), 0);
 }

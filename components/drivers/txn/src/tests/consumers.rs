@@ -154,3 +154,40 @@ fn the_wait_outlasts_an_outage_and_an_empty_range_is_refused() {
     let error = world.run(pop(&world.client.consumer(ClusterId(1), "b".."a"))).unwrap_err();
     assert!(error.to_string().contains("has no key"), "{error}");
 }
+
+#[test]
+fn bad_jobs_stop_no_good_one_and_come_ever_more_seldom() {
+    // A worker may rest after an error, or cut a hanging job off.
+    for (bad, rest, hangs) in
+        [(1, Duration::ZERO, false), (3, 70 * SECOND, false), (200, SECOND / 100, false), (2, Duration::ZERO, true)]
+    {
+        let mut world = World::new(&[]);
+        let client = world.client.clone();
+        world.write(|txn| (0..bad).for_each(|job| txn.put(format!("a{job}"), "bad"))).unwrap();
+        world.put(&["b1", "b2", "b3", "b4"], "good");
+        let consumer = consumer(&world);
+        let (done, failures) = (Cell::new(0), Cell::new(0));
+        let take = async || {
+            let take = consumer.take(async |txn, key, job| {
+                if job == "good" {
+                    return Ok(txn.delete(key));
+                }
+                failures.set(failures.get() + 1);
+                if hangs { std::future::pending().await } else { Err(Error::aborted("a bad job")) }
+            });
+            match unless(client.host().sleep(2 * SECOND), take).await {
+                Some(Ok(())) => done.set(done.get() + 1),
+                _ => client.host().sleep(rest).await,
+            }
+        };
+        while done.get() < 4 {
+            world.run(take());
+            assert!(failures.get() <= bad + 4, "{bad} bad jobs, and {} done", done.get());
+        }
+        let end = world.shared.now() + 30 * SECOND;
+        while bad == 1 && world.shared.now() < end {
+            world.run(take());
+        }
+        assert!(bad > 1 || (5..=7).contains(&failures.get()), "{failures:?}");
+    }
+}

@@ -2,10 +2,12 @@
 //! error texts.
 
 mod adds;
+mod closed;
 mod collection;
 mod commands;
 mod commits;
 mod consumers;
+mod crowds;
 mod denials;
 mod elections;
 mod history;
@@ -14,6 +16,7 @@ mod locks;
 mod long_reads;
 mod lost_locks;
 mod moments;
+mod parked;
 mod polled;
 mod range_locks;
 mod reads;

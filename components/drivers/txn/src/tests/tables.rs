@@ -242,3 +242,14 @@ fn a_json_table_has_keys_of_its_own_and_exact_numbers() {
         assert!(refusal.to_string().contains("JSON has no"), "{refusal}");
     }
 }
+
+#[test]
+fn a_stream_goes_on_behind_a_row_that_does_not_decode() {
+    const JOBS: Table<u64, String> = Table::new("jobs");
+    let mut world = World::new(&[]);
+    world.write(|txn| [1_u64, 3].into_iter().for_each(|id| JOBS.put(txn, id, "good"))).unwrap();
+    world.write(|txn| txn.put(JOBS.key(2_u64), [9])).unwrap();
+    let mut rows = Scan::new(&world.client, JOBS).stream();
+    let rows = [(); 4].map(|()| world.run(rows.next()));
+    assert!(matches!(rows, [Some(Ok((1, _))), Some(Err(Error::Undecodable { .. })), Some(Ok((3, _))), None]));
+}
