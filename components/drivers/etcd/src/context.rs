@@ -148,7 +148,7 @@ impl Context {
         Some(ResponseHeader { cluster_id: cluster.0, member_id: store.0, revision, raft_term: TERM })
     }
 
-    /// For an answer that shows no keys. Its revision is at least that of each timestamp which the request has used.
+    /// Only for an answer that shows no key and no lease: other requests may have raised this revision since (E17).
     pub fn newest_header(&self) -> Option<ResponseHeader> {
         self.header(revision::of(self.client().newest_timestamp()))
     }

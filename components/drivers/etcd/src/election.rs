@@ -19,6 +19,7 @@ use proto::etcdserverpb::{
     LeaderResponse, LeaseGrantRequest, ProclaimRequest, PutRequest, RangeRequest, ResponseHeader, TxnResponse,
     WatchCreateRequest, WatchRequest,
 };
+use types::planted;
 use types::range::copied;
 
 use crate::error::Error;
@@ -40,7 +41,8 @@ pub struct Candidate {
     own: LeaderKey,
     /// The revision of this call's put. A repeat of the call puts the key again, and so takes it over.
     put_at: i64,
-    is_first: bool,
+    /// The header of the Txn in which the key was the oldest one. Programs take its revision as a fencing token.
+    won: Option<ResponseHeader>,
     keeps_key: bool,
     counted: Arc<()>,
 }
@@ -135,8 +137,9 @@ impl Candidate {
         own.rev = found(&response, 1).map_or(0, |pair| pair.create_revision);
         let put_at = revision(response.header);
         let is_first = found(&response, 2).is_some_and(|oldest| oldest.key == own.key);
+        let won = response.header.filter(|_| is_first);
         // An earlier call may have won with this key.
-        Ok(Self { keeps_key: is_first && own.rev < put_at, front, own, put_at, is_first, counted })
+        Ok(Self { keeps_key: is_first && own.rev < put_at, front, own, put_at, won, counted })
     }
 
     /// The name of the lock or the election.
@@ -149,32 +152,34 @@ impl Candidate {
     /// # Errors
     /// [`Error::SessionExpired`] if the own key goes first.
     pub async fn win(mut self) -> Result<CampaignResponse, Error> {
-        while !self.is_first {
+        while self.won.is_none() {
             match self.step().await {
-                Ok(is_first) => self.is_first = is_first,
+                Ok(won) => self.won = won,
                 Err(error) => self.front.outlast(error).await?,
             }
         }
         self.keeps_key = true;
-        Ok(CampaignResponse { header: self.front.header(), leader: Some(self.own.clone()) })
+        let header = if planted!("header-after-win") { self.front.header() } else { self.won };
+        Ok(CampaignResponse { header, leader: Some(self.own.clone()) })
     }
 
-    /// Whether the key has won. Otherwise waits for a change of the key, or of the one before it.
-    async fn step(&self) -> Result<bool, Error> {
+    /// The header at which the key has won. Otherwise waits for a change of the key, or of the one before it.
+    async fn step(&self) -> Result<Option<ResponseHeader>, Error> {
         let Self { front, own, .. } = self;
         let before = RangeRequest { max_create_revision: own.rev - 1, ..queue(&own.name, SortOrder::Descend) };
         let response = front.run(Some(exists(own)), [read(only(&own.key)), read(before)]).await?;
         let stored = found(&response, 0).ok_or(Error::SessionExpired)?;
         if let Some(before) = found(&response, 1) {
             Events::after(front, response.header, vec![only(&before.key), only(&own.key)]).next().await?;
-            return Ok(false);
+            return Ok(None);
         }
         if stored.mod_revision == self.put_at {
-            return Ok(true);
+            return Ok(response.header);
         }
         // Another call has put the key last. It would delete the key when its caller leaves.
         let again = Request::RequestPut(PutRequest { ignore_value: true, ..put(own) });
-        Ok(front.run(Some(exists(own)), [again]).await?.succeeded)
+        let response = front.run(Some(exists(own)), [again]).await?;
+        Ok(response.header.filter(|_| response.succeeded))
     }
 }
 
@@ -210,29 +215,27 @@ struct Observer {
 
 impl Observer {
     async fn step(&mut self) -> Result<Option<LeaderResponse>, Error> {
-        let pair = if let Some(mut events) = self.events.take() {
+        // With the revision at which the pair leads.
+        let found = if let Some(mut events) = self.events.take() {
             let put = events.next().await?.filter(|event| event.r#type() == EventType::Put).and_then(|put| put.kv);
             // The first key of an empty queue leads, and needs a watch of its own.
             let is_same = put.as_ref().is_some_and(|put| put.create_revision == self.shown.create_revision);
             self.events = is_same.then_some(events);
-            put
+            put.map(|put| (put.mod_revision, put))
         } else {
             let all = queue(&self.name, SortOrder::Ascend);
             let mut oldest = self.front.range(all.clone(), NO_BUDGET).await?;
             let watched = oldest.kvs.first().map_or(all, |leader| only(&leader.key));
             self.events = Some(Events::after(&self.front, oldest.header, vec![watched]));
-            oldest.kvs.pop()
+            oldest.kvs.pop().map(|leader| (revision(oldest.header), leader))
         };
-        let Some(pair) =
-            pair.filter(|pair| (&pair.key, pair.mod_revision) != (&self.shown.key, self.shown.mod_revision))
+        let Some((at, pair)) =
+            found.filter(|(_, pair)| (&pair.key, pair.mod_revision) != (&self.shown.key, self.shown.mod_revision))
         else {
             return Ok(None);
         };
         self.shown = KeyValue { value: Bytes::new(), ..pair.clone() };
-        Ok(Some(LeaderResponse {
-            header: self.front.context.header(revision(self.front.header()).max(pair.mod_revision)),
-            kv: Some(pair),
-        }))
+        Ok(Some(LeaderResponse { header: self.front.context.header(at), kv: Some(pair) }))
     }
 }
 

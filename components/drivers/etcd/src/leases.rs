@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use futures::future::join;
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveResponse, LeaseLeasesResponse, LeaseRevokeResponse,
     LeaseStatus, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
@@ -31,7 +30,7 @@ pub async fn grant(context: &Context, request: LeaseGrantRequest, owner: &[u8]) 
         // A revision is new, and survives the numbers of JavaScript (E2).
         let id = if request.id == 0 { revision::of(context.client().timestamp().await?) } else { request.id };
         match context.leases.grant_to(LeaseId(id as u64), time, owner).await {
-            Ok(_) => return Ok(LeaseGrantResponse { header: context.newest_header(), id, ttl }),
+            Ok(at) => return Ok(LeaseGrantResponse { header: context.header(revision::of(at)), id, ttl }),
             Err(txn::Error::AlreadyExists { .. }) if request.id == 0 => {}
             Err(txn::Error::AlreadyExists { .. }) => return Err(Error::LeaseExists),
             Err(error) => return Err(error.into()),
@@ -46,15 +45,14 @@ pub async fn revoke(context: &Context, id: i64) -> Result<LeaseRevokeResponse, E
 }
 
 pub async fn keep_alive(context: &Context, id: i64) -> Result<LeaseKeepAliveResponse, Error> {
-    context.ready().await?;
-    // A renewal on credit takes no timestamp, and its header must not lie below the writes of other fronts.
-    let (renewed, present) = join(context.leases.keep_alive(LeaseId(id as u64)), context.client().timestamp()).await;
-    present?;
-    let ttl = match renewed {
-        Err(txn::Error::LeaseEnded { .. }) => Duration::ZERO,
-        result => result?,
+    // Before the renewal: a later timestamp may lie above a revoke. A renewal on credit takes none of its own.
+    let before = context.present().await?.timestamp();
+    let (ttl, at) = match context.leases.keep_alive(LeaseId(id as u64)).await {
+        // The lease may have ended after the first timestamp.
+        Err(txn::Error::LeaseEnded { .. }) => (Duration::ZERO, context.client().timestamp().await?),
+        result => (result?, before),
     };
-    Ok(LeaseKeepAliveResponse { header: context.newest_header(), id, ttl: ttl.as_secs() as i64 })
+    Ok(LeaseKeepAliveResponse { header: context.header(revision::of(at)), id, ttl: ttl.as_secs() as i64 })
 }
 
 pub async fn time_to_live(
@@ -62,18 +60,19 @@ pub async fn time_to_live(
     LeaseTimeToLiveRequest { id, keys: wants_keys }: LeaseTimeToLiveRequest,
     room: &mut Room<'_>,
 ) -> Result<LeaseTimeToLiveResponse, Error> {
-    context.ready().await?;
+    let at = context.present().await?.timestamp();
+    let header = context.header(revision::of(at));
     let lease = LeaseId(id as u64);
-    let Some(time) = context.leases.time_to_live(lease).await? else {
-        return Ok(LeaseTimeToLiveResponse { header: context.newest_header(), id, ttl: -1, ..Default::default() });
+    let Some(time) = context.leases.time_to_live_at(lease, at).await? else {
+        return Ok(LeaseTimeToLiveResponse { header, id, ttl: -1, ..Default::default() });
     };
-    let stored = if wants_keys { context.leases.keys(lease, MAX_LISTED_KEYS + 1).await? } else { Vec::new() };
+    let stored = if wants_keys { context.leases.keys_at(lease, MAX_LISTED_KEYS + 1, at).await? } else { Vec::new() };
     if stored.len() > MAX_LISTED_KEYS {
         return Err(Error::Invalid(format!("the lease has more than {MAX_LISTED_KEYS} keys: ask without its keys")));
     }
     room.take(stored.iter().map(|key| size_of_val(key) + key.len()).sum())?;
     Ok(LeaseTimeToLiveResponse {
-        header: context.newest_header(),
+        header,
         id,
         ttl: time.left.as_secs() as i64,
         granted_ttl: time.granted.as_secs() as i64,
@@ -93,7 +92,7 @@ pub async fn list(context: &Context, owner: Option<&str>, room: &mut Room<'_>) -
         leases.extend(ids.map(|id| LeaseStatus { id: i64::from_be_bytes(*id) }));
         rest = beyond;
     }
-    Ok(LeaseLeasesResponse { header: context.newest_header(), leases })
+    Ok(LeaseLeasesResponse { header: context.header(revision::of(present.timestamp())), leases })
 }
 
 pub async fn may_use(context: &Context, id: i64, rights: &Rights) -> Result<Option<bool>, Error> {

@@ -1,7 +1,7 @@
 //! The etcd gateway: etcd's keys, watches and leases, as futures over transactions.
 //!
 //! A [`Front`] answers etcd's requests from the keys below [`PREFIX`]. Each server with an etcd port has one, and the
-//! fronts of a cluster share nothing but those keys. `docs/internals/design/etcd.md` has the rules E1 to E16.
+//! fronts of a cluster share nothing but those keys. `docs/internals/design/etcd.md` has the rules E1 to E17.
 //!
 //! Invariants:
 //! - A revision is a timestamp of the oracle in another form, and no two writes share one (E1, E2).
