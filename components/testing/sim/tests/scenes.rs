@@ -275,6 +275,8 @@ scenes! {
     a_leader_is_deposed_under_a_group: 1;
     commands_are_retired: 1;
     two_commit_commands_cross: 1;
+    // A request outlives its caller, and takes a range lock that nobody lifts (A1).
+    callers_give_up_behind_a_range_lock: 1;
     // A key joins a dying lease, or a lock has two owners (X9, F2, F3).
     leases_and_locks_are_contended: 1;
     // Stores with equally slow disks take the leaders from each other (P12).

@@ -2,11 +2,14 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use proto::etcdserverpb::{TxnRequest, TxnResponse, WatchResponse};
 use types::KeyRange;
 
 /// The length of each value that a client puts. No two puts have the same value.
 pub(crate) const VALUE_BYTES: usize = 8;
+/// The name of the one election.
+pub(crate) const ELECTION: &str = "leader";
 
 /// A step of a client. `call` and `stream` are numbers that are unique in the run.
 #[derive(Clone, Debug)]
@@ -15,6 +18,13 @@ pub enum EtcdEvent {
     Calls(u64),
     /// The call has succeeded. A Range is shown as a Txn with one operation.
     Answered(u64, Arc<(TxnRequest, TxnResponse)>),
+    /// An answer says that a key leads the election, or that the lease of such a key lives.
+    Leads {
+        /// The key.
+        key: Bytes,
+        /// The revision in the answer's header.
+        revision: i64,
+    },
     /// A stream has got a watch.
     Watches {
         /// The stream.

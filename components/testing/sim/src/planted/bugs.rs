@@ -438,6 +438,12 @@ bugs! {
     a_retire_without_a_fence: "retire-without-fence", "N5", Calm in commands_are_retired,
         "A late command runs after its caller has sent it again.",
         &[("scene", "must not run")];
+    a_lift_that_is_forgotten: "lift-forgotten", "A1", Calm in callers_give_up_behind_a_range_lock,
+        "A waiting request takes a range lock again after its owner has given up.",
+        &[("scene", "must leave no range lock")];
+    a_header_from_after_the_win: "header-after-win", "E17", Calm with Txn using Etcd,
+        "The winner of a lock gets the front's newest revision, at which its key may be gone.",
+        &[("etcd", "does not lead at revision")];
     a_commit_command_without_a_check: "commit-unvalidated", "N6", Calm in two_commit_commands_cross,
         "A group commits a transaction whose keys have changed since its start.",
         &[("isolation", "")];

@@ -1,11 +1,14 @@
-//! Scenes of commands: what happens before, during and after a group's wait for its timestamps (N3 to N6).
+//! Scenes of commands: what happens before, during and after a group's wait for its timestamps (N3 to N6). And one
+//! of range locks (A1).
 
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::{join, join_all};
 use mvcc::Answer;
 use proto::txn::command_response::Outcome;
 use proto::txn::{CommandRequest, CommandResponse, GroupRequest, RetireRequest};
+use txn::{Client, TxnOptions};
 use types::{KeyRange, Timestamp};
 
 use super::requests::{commit, get, one_phase, prewrite};
@@ -139,4 +142,37 @@ pub(super) fn two_commit_commands_cross(stage: &mut StagedCluster<'_>) -> Played
         stage.write(watched, &[written]);
     }
     both.into_iter().try_for_each(|watched| stage.commit(watched).map(drop))
+}
+
+/// Holds a range lock for a time.
+async fn hold_range(client: &Client, time: Duration) -> bool {
+    let mut runs = client.runs(TxnOptions::default());
+    runs.lock(vec![listed()]);
+    let stands = runs.begin().await.is_ok();
+    client.host().sleep(time).await;
+    stands
+}
+
+/// Callers with a short deadline share a range. One slow owner makes them all give up. Then they must be served again.
+pub(super) fn callers_give_up_behind_a_range_lock(stage: &mut StagedCluster<'_>) -> Played {
+    stage.open()?;
+    let client = stage.client.clone();
+    let outcomes = stage.spawn(Box::pin(async move {
+        let host = client.host();
+        let began = host.now();
+        let caller = |_| async {
+            let mut outcomes = Vec::new();
+            while host.now() < began + 7 * SECOND {
+                host.sleep(Duration::from_millis(100 + host.executor().seed() % 500)).await;
+                let is_served = host.before(host.now() + SECOND / 2, hold_range(&client, Duration::ZERO)).await;
+                outcomes.push((host.now().since(began), is_served == Some(true)));
+            }
+            outcomes
+        };
+        join(join_all((0..8u8).map(caller)), hold_range(&client, 2 * SECOND)).await.0.concat()
+    }))?;
+    let outcomes = stage.wait(outcomes)?;
+    require(outcomes.iter().any(|(_, is_served)| !is_served), "some caller must give up", &outcomes)?;
+    let late = Vec::from_iter(outcomes.iter().filter(|(at, is_served)| !is_served && *at > 4 * SECOND));
+    require(late.is_empty(), "callers that gave up must leave no range lock", late)
 }

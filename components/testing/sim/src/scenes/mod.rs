@@ -209,6 +209,7 @@ pub const SCENES: &[Scene] = &[
     scene!(groups::a_leader_is_deposed_under_a_group),
     scene!(groups::commands_are_retired),
     scene!(groups::two_commit_commands_cross),
+    scene!(groups::callers_give_up_behind_a_range_lock),
     scene!(key_leases::leases_and_locks_are_contended),
     scene!(bad_tables::a_leaders_table_is_damaged),
     scene!(bad_tables::only_damaged_replicas_are_left),

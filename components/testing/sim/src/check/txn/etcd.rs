@@ -1,4 +1,4 @@
-//! The checker `etcd`: the answers of etcd fronts fit a model whose revisions rise, and are otherwise free (E1 to E7).
+//! The checker `etcd`: the answers of etcd fronts fit a model whose revisions rise, and are otherwise free (E1 to E7, E17).
 //!
 //! The model takes from the history only which key was written when, and with which value. It counts versions and
 //! create revisions itself. A call must show the model at its header's revision, and a watch must show the model's
@@ -18,7 +18,7 @@ use types::{KeyRange, Timestamp};
 
 use super::history::History;
 use crate::check::{Violation, ensure};
-use crate::observation::etcd::{EtcdEvent, VALUE_BYTES};
+use crate::observation::etcd::{ELECTION, EtcdEvent, VALUE_BYTES};
 use crate::observation::txn::TxnEvent;
 
 const NAME: &str = "etcd";
@@ -30,6 +30,7 @@ pub(super) struct Etcd {
     newest: i64,
     open: BTreeMap<u64, i64>,
     answered: Vec<Arc<(TxnRequest, TxnResponse)>>,
+    leaders: Vec<(Bytes, i64)>,
     watches: BTreeMap<(u64, i64), Watch>,
 }
 
@@ -56,6 +57,7 @@ impl Etcd {
                 self.newest = self.newest.max(revision);
                 self.answered.push(Arc::clone(exchange));
             }
+            EtcdEvent::Leads { key, revision } => self.leaders.push((key.clone(), *revision)),
             EtcdEvent::Watches { stream, id, keys, after } => {
                 let watch =
                     Watch { keys: keys.clone(), after: *after, done: *after, events: Vec::new(), is_cancelled: false };
@@ -75,6 +77,13 @@ impl Etcd {
     pub(super) fn finish(&self, history: &History) -> Result<(), Violation> {
         let model = Model::of(history)?;
         self.answered.iter().try_for_each(|exchange| model.judge(&exchange.0, &exchange.1))?;
+        for (key, revision) in &self.leaders {
+            let queue = model.at(*revision).into_values().filter(|pair| pair.key.starts_with(ELECTION.as_bytes()));
+            let oldest = queue.min_by_key(|pair| pair.create_revision).map(|pair| pair.key);
+            ensure(NAME, oldest.as_ref() == Some(key), || {
+                format!("key {key:?} does not lead at revision {revision} of its answer, but {oldest:?}")
+            })?;
+        }
         for (name, Watch { keys, after, done, events, .. }) in &self.watches {
             let revisions = model.events.range(after + 1..).take_while(|(revision, _)| *revision <= done);
             let mut expected = revisions.flat_map(|(_, events)| events).filter(|event| keys.contains(&pair(event).key));

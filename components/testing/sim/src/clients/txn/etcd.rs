@@ -1,5 +1,5 @@
-//! Processes with an etcd front and its clients: writers, readers of pages, callers of etcd's mutex, and a slow
-//! watcher.
+//! Processes with an etcd front and its clients: writers, readers of pages, callers of etcd's mutex, candidates,
+//! and a slow watcher. Callers give up at times.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use etcd::{Budget, Config, Error, Front, WatchStream};
 use futures::channel::mpsc::{UnboundedSender, unbounded};
 use futures::future::{join, join_all};
 use futures::{FutureExt, StreamExt};
+use layer::unless;
 use observe::metrics::etcd::EtcdMetrics;
 use observe::{LeaseMetrics, Registry};
 use proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
@@ -18,9 +19,9 @@ use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::response_op::Response;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
-    CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest,
-    RangeResponse, RequestOp, ResponseHeader, ResponseOp, TxnRequest, TxnResponse, WatchCreateRequest,
-    WatchProgressRequest, WatchRequest, WatchResponse,
+    CampaignRequest, CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest,
+    LeaseRevokeRequest, PutRequest, RangeRequest, RangeResponse, RequestOp, ResponseHeader, ResponseOp, TxnRequest,
+    TxnResponse, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
 };
 use types::{KeyRange, StoreId, successor};
 
@@ -28,7 +29,7 @@ use super::clients::TxnClients;
 use super::user::User;
 use crate::check::txn::TxnEvent;
 use crate::node::txn::mix::Job;
-use crate::observation::etcd::{EtcdEvent, VALUE_BYTES};
+use crate::observation::etcd::{ELECTION, EtcdEvent, VALUE_BYTES};
 use crate::setup::shape::CLUSTER;
 
 const PROCESSES: u64 = 3;
@@ -56,7 +57,7 @@ async fn work(user: Arc<User>, place: u64) {
         url: String::new(),
         max_request_bytes: 1 << 20,
         max_txn_operations: 8,
-        max_watchers: 8,
+        max_watchers: 12,
         has_local_reads: false,
         history_period: user.mix().gc.look_period(),
         // For a few events, for some dozen, or for all.
@@ -68,12 +69,14 @@ async fn work(user: Arc<User>, place: u64) {
     // Errors are part of a disturbed run.
     let task = |kind: u64| async move {
         while client.is_working() {
-            let _ = match kind {
-                0 => client.lock().await,
-                1 => client.list().await,
-                2 if client.user.one_in(2) => client.burst().await,
-                _ => client.change().await,
+            let call = match kind {
+                0 if client.user.one_in(3) => client.campaign().boxed(),
+                0 => client.lock().boxed(),
+                1 => client.list().boxed(),
+                2 if client.user.one_in(2) => client.burst().boxed(),
+                _ => client.change().boxed(),
             };
+            client.user.or_give_up(call).await;
             client.user.rest(client.user.mix().rest.max(MOMENT)).await;
         }
     };
@@ -85,6 +88,10 @@ async fn work(user: Arc<User>, place: u64) {
         }
     };
     join(join_all((0..4).map(task)), watcher).await;
+    // After the faults the mutex must serve, whatever its callers have dropped.
+    while client.lock().await.is_err() {
+        client.user.rest(10 * MOMENT).await;
+    }
 }
 
 struct Client {
@@ -203,6 +210,43 @@ impl Client {
         self.txn(TxnRequest { compare: vec![is_new], success, failure: operations([owner]) }).await?;
         self.user.rest(10 * MOMENT).await;
         if self.user.one_in(8) { Ok(()) } else { self.front.revoke(LeaseRevokeRequest { id }).await.map(drop) }
+    }
+
+    /// Campaigns, observes and renews while the lease is revoked. The key must lead at the revision of each answer.
+    async fn campaign(&self) -> Result<(), Error> {
+        let id = self.front.grant(LeaseGrantRequest { ttl: 2, id: 0 }, None).await?.id;
+        let value = format!("{:0VALUE_BYTES$}", self.user.number(Job::Blind)).into();
+        let leads = |key: Bytes, header| self.tell(EtcdEvent::Leads { key, revision: revision(header) });
+        let lead = async {
+            let candidate =
+                self.front.enlist(CampaignRequest { name: ELECTION.into(), lease: id, value }, None).await?;
+            self.user.rest(5 * MOMENT).await;
+            let won = candidate.win().await?;
+            let key = won.leader.unwrap_or_default().key;
+            leads(key.clone(), won.header);
+            loop {
+                let renewed = self.front.keep_alive(LeaseKeepAliveRequest { id }).await?;
+                if renewed.ttl == 0 {
+                    return Ok::<(), Error>(());
+                }
+                leads(key.clone(), renewed.header);
+                self.user.rest(MOMENT).await;
+            }
+        };
+        let observe = async {
+            let mut leaders = self.front.observe(ELECTION.as_bytes());
+            while let Some(Ok(shown)) = leaders.next().await {
+                leads(shown.kv.unwrap_or_default().key, shown.header);
+            }
+        };
+        let revoke = async {
+            self.user.rest(20 * MOMENT).await;
+            let revoked = self.front.revoke(LeaseRevokeRequest { id }).await;
+            self.user.rest(5 * MOMENT).await;
+            revoked
+        };
+        let others = join(lead, observe).then(|_| std::future::pending::<()>());
+        unless(others, revoke).await.transpose().map(drop)
     }
 
     /// One stream. It gets watches that begin now or a while ago, asks for progress, and is read with pauses.

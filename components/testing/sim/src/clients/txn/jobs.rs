@@ -91,7 +91,7 @@ impl User {
                 state.lock().failing.remove(&job);
             } else if is_working {
                 self.rest(self.mix().rest).await;
-                _ = self.run(self.pick(&self.mix().jobs)).await;
+                _ = self.or_give_up(Box::pin(self.run(self.pick(&self.mix().jobs)))).await;
             } else {
                 return;
             }

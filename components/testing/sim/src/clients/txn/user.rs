@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use layer::Host;
+use layer::{BoxFuture, Host, unless};
 use parking_lot::Mutex;
 use types::Instant;
 
@@ -63,6 +63,14 @@ impl User {
     /// Sleeps for any time up to `longest`.
     pub(super) async fn rest(&self, longest: Duration) {
         self.client.host().sleep(Duration::from_micros(self.within(0, longest.as_micros() as u64))).await;
+    }
+
+    /// Now and then drops a call at any point, as a caller with a deadline does.
+    pub(super) async fn or_give_up<T>(&self, call: BoxFuture<'_, T>) -> Option<T> {
+        if !self.one_in(8) {
+            return Some(call.await);
+        }
+        unless(self.rest(Duration::from_millis(self.pick(&[10, 100, 1000]))), call).await
     }
 
     /// A job's next number, from 1 on. It is unique among all clients.
