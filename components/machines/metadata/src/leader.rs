@@ -9,7 +9,7 @@ use placement::{
     AdminRequest, OperatorId, Placement, RegionCommand, RegionLoad, RegionReport, RegionTable, Slowness, SplitPolicy,
     StoreLoad, StoreMerges,
 };
-use proto::coordinator::Merges;
+use proto::coordinator::{Merges, Repair, Soundness};
 use proto::pdpb::StoreStats;
 use types::recovery_fence::RECOVERY_FENCE_STEP;
 use types::{Bounds, ClusterKind, Instant, PeerId, RegionId, StoreId, Term, Timestamp, planted};
@@ -27,6 +27,7 @@ use crate::meta_update::{MetaUpdate, check_id_count};
 use crate::records::meta::Meta;
 use crate::records::record::{ClusterRecord, Level, Record, RecordWrite};
 use crate::records::scheduling::Scheduling;
+use crate::repair::{Facts, Repairs};
 
 /// Most timestamp requests that wait for the bound to be moved.
 const MAX_WAITING_TIMESTAMPS: usize = 16 << 10;
@@ -66,6 +67,7 @@ pub(crate) struct Leader {
     /// What was given away and not counted yet.
     pub(crate) totals: Totals,
     pub(crate) placement: Placement,
+    pub(crate) repairs: Repairs,
     /// Commands that are not the answer to a heartbeat.
     pub(crate) commands: Vec<RegionCommand>,
     /// When the log was last told of regions that find no store.
@@ -122,6 +124,7 @@ impl Leader {
             since: at.now,
             totals: Totals::default(),
             placement: Placement::with_table(meta.placement(config)?, at.now, table),
+            repairs: Repairs::default(),
             commands: Vec::new(),
             unplaced_told: None,
             notices: Vec::new(),
@@ -268,7 +271,7 @@ impl Leader {
         Some(outcome)
     }
 
-    fn store_heartbeat(&mut self, at: Moment, stats: StoreStats) -> Result<StoreAnswer, CoordinatorError> {
+    fn store_heartbeat(&mut self, at: Moment, mut stats: StoreStats) -> Result<StoreAnswer, CoordinatorError> {
         let store = StoreId(stats.store_id);
         let load = load(&stats);
         // Only members report, so after a recovery a store without a record was lost. Membership lists stop such a
@@ -284,6 +287,14 @@ impl Leader {
             return Err(CoordinatorError::InstanceMismatch { store, known, instance });
         }
         let bounds = Bounds { ids: self.meta.id_bound, timestamps_ms: self.meta.timestamp_bound_ms };
+        let level = self.meta.level.demanded;
+        let soundness = stats.soundness.take().unwrap_or_default();
+        let is_shut = soundness.server.as_ref().is_some_and(|server| server.is_shut);
+        let repair = self.follow_repairs(at, &stats, soundness);
+        // Such a store votes no more, so it must not count as connected. Nor has it counted its peers (C11).
+        if is_shut {
+            return Ok(StoreAnswer { state, cluster_version: String::new(), bounds, level, repair });
+        }
         let higher = stats.known_bounds.map(Bounds::from).filter(|known| known.max(bounds) != bounds);
         if let Some(known) = higher.filter(|known| self.is_successor() && known.ids <= bounds.ids) {
             // U7: the lost coordinator has given later timestamps than the recovery knew of.
@@ -307,7 +318,27 @@ impl Leader {
         self.look_for_stalls(at.now);
         self.look_for_unplaced(at.now);
         let cluster_version = self.meta.version().map(|version| version.to_string()).unwrap_or_default();
-        Ok(StoreAnswer { state, cluster_version, bounds, level: self.meta.level.demanded })
+        Ok(StoreAnswer { state, cluster_version, bounds, level, repair })
+    }
+
+    /// Takes what a heartbeat says about damage (R2, R5).
+    fn follow_repairs(&mut self, at: Moment, stats: &StoreStats, soundness: Soundness) -> Repair {
+        let store = StoreId(stats.store_id);
+        let address = &self.meta.stores[&store].description.address;
+        let is_elsewhere = soundness.server.as_ref().is_some_and(|server| server.is_shut && server.address != *address);
+        if is_elsewhere && self.placement.cluster().store(store).is_some_and(|known| known.is_connected(at.now)) {
+            let detail = format!("it has lately run at {address}, so this directory may be a copy");
+            return Repair { detail, ..Repair::default() };
+        }
+        let facts = Facts { at, meta: &self.meta, placement: &self.placement, is_hosted: self.admission.is_some() };
+        let mut changes = Vec::new();
+        let repair = self.repairs.hear(facts, self.term, (stats, soundness), &mut changes);
+        // The next heartbeat asks again for what finds no place.
+        for (store, change) in changes.into_iter().take(self.most_changes.saturating_sub(self.changes.len())) {
+            self.changes.push_back((at, Change::Repair { store, change, reply: Reply::new(drop) }));
+        }
+        self.placement.set_damaged(at.now, store, self.repairs.is_damaged(store));
+        repair
     }
 
     /// Whether a recovery has made this system region. The terms of a successor begin at its version (U7).
@@ -455,6 +486,7 @@ impl Leader {
             id_ceiling,
             oracle: &mut self.oracle,
             placement: &self.placement,
+            repairs: &self.repairs,
             meta: self.meta.clone(),
             writes: Vec::new(),
             totals: Totals::default(),
@@ -517,6 +549,8 @@ impl Leader {
             self.placement.set_hosted(false);
             self.notices.push(Notice::Founded);
         }
+        let changed = meta.rebuilds.values().filter(|rebuild| self.meta.rebuilds.get(&rebuild.store) != Some(rebuild));
+        self.notices.extend(changed.cloned().map(Notice::Rebuild));
         self.tell_placement(config, now, &meta);
         self.meta = meta;
         self.closed.clear();

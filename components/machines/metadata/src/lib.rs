@@ -22,6 +22,7 @@
 //! - **D14.** The first layout goes only to the disks for which it was made, by instance id, and never to a disk that
 //!   has confirmed its bootstrap.
 //! - **C11.** A leaving store is gone only when [`placement::Placement::is_empty`] says so.
+//! - **R5.** One server at a time has the permit to rebuild its store. It hears so only while no region needs the store.
 //! - **T18.** Safe points only advance. They pass no barrier, and every later timestamp lies above them.
 //! - **T21.** Only an open cluster changes its kind, by one write. Only a raw cluster has plain borders.
 //! - A pause, an eviction or a rule has a record only while it holds. Without them, and with the schedulers' settings
@@ -39,6 +40,7 @@
 //! | [`view`] with [`routing`] | the reads |
 //! | `leader` | the state in memory while the machine serves: timestamps, heartbeats and waiting callers |
 //! | `meta_update` | the requests that change records |
+//! | `repair` | what becomes of a damaged store |
 //! | [`rebuild`] | new records from the stores' reports, after the loss of the coordinator's disk |
 //! | [`records`] | the durable state |
 //! | [`allocate`] | ids and timestamps |
@@ -51,6 +53,7 @@ pub mod machine;
 mod meta_update;
 pub mod rebuild;
 pub mod records;
+mod repair;
 pub mod routing;
 #[cfg(test)]
 #[expect(clippy::unwrap_used, reason = "tests may")]
@@ -62,6 +65,7 @@ pub use contract::error::CoordinatorError;
 pub use contract::notice::Notice;
 pub use contract::pause::{MAX_PAUSE, Pause};
 pub use contract::policy::{PolicyRecord, PolicyStamp};
+pub use contract::repair::RepairStatus;
 pub use contract::request::{Change, IdBatch, LayoutAnswer, Moment, Reply, Request, StoreAnswer};
 pub use contract::safe_point::{Barrier, ServiceAnswer, TxnAdvance};
 pub use contract::store_info::{StoreDescription, StoreHealth, StoreRecord, StoreView};

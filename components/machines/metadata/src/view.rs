@@ -10,11 +10,13 @@ use crate::contract::config::CoordinatorConfig;
 use crate::contract::error::CoordinatorError;
 use crate::contract::pause::Pause;
 use crate::contract::policy::PolicyRecord;
+use crate::contract::repair::RepairStatus;
 use crate::contract::request::Moment;
 use crate::contract::safe_point::{BIRTH, Barrier, is_log_backup};
 use crate::contract::store_info::{StoreHealth, StoreRecord, StoreView};
 use crate::contract::version::Version;
 use crate::leader::Leader;
+use crate::repair::Facts;
 use crate::routing::{clamp_limit, scan_ranges};
 
 /// Most ids and keys that one query may ask for.
@@ -146,6 +148,12 @@ impl<'a> View<'a> {
     /// How the emptying of a store stands; `None` for one that was not told to leave, or is gone.
     pub fn drain(&self, store: &StoreView<'_>) -> Option<Drain> {
         store.record.is_leaving().then(|| self.placement().drain(self.at.now, store.record.description.id))
+    }
+
+    /// How the repair of a damaged store stands, or that a rebuild has lately made the store (R5).
+    pub fn repair(&self, store: StoreId) -> Option<RepairStatus> {
+        let Leader { meta, placement, repairs, .. } = self.leader;
+        repairs.status(Facts { at: self.at, meta, placement, is_hosted: self.is_hosted() }, store)
     }
 
     /// The moment that is looked at.

@@ -141,6 +141,8 @@ settings! {
     "schedule.leader-rest-time" => leader_rest_time: Duration = Duration::from_secs(60), duration();
     /// How many voters the system region has; `max_replicas` if that is more (C4).
     "replication.coordinator-replicas" => coordinator_replicas: usize = 3, number(1..=MAX_REPLICAS);
+    /// Whether a damaged store is drained or rebuilt without an order (R5).
+    "schedule.enable-rebuild" => enable_rebuild: bool = true, switch();
 }
 
 impl PlacementConfig {
@@ -286,6 +288,7 @@ mod tests {
             "5m",
             "10s",
             "5",
+            "false",
         ]) {
             config.set(name, value).unwrap();
             assert_eq!(config.get(name).unwrap(), value, "{name}");

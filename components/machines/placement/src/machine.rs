@@ -267,6 +267,15 @@ impl Placement {
         self.policy.evicted = evicted;
     }
 
+    /// Says whether a store is damaged. A damaged store gets no replica, and gives its leaders away (R2).
+    pub fn set_damaged(&mut self, now: Instant, store: StoreId, is_damaged: bool) {
+        if !is_damaged {
+            self.policy.damaged.remove(&store);
+        } else if self.policy.damaged.insert(store) {
+            self.waiting.extend(self.controller.give_up_target(now, store, "the store it adds a peer to is damaged"));
+        }
+    }
+
     /// Changes the schedulers that are paused. Their operators under way go on.
     pub fn set_paused(&mut self, paused: BTreeSet<Scheduler>) {
         self.policy.paused = paused;
@@ -319,6 +328,7 @@ impl Placement {
         self.cluster.forget_store(store);
         self.controller.forget_store(store);
         self.policy.absences.forget(store);
+        self.policy.damaged.remove(&store);
         self.balancers.iter_mut().for_each(|balancer| balancer.forget_store(store));
         self.told_to_leave.remove(&store);
     }

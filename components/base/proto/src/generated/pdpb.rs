@@ -402,10 +402,11 @@ pub struct StoreHeartbeatResponse {
     #[prost(message, optional, tag = "1000")]
     pub bounds: ::core::option::Option<super::raftyard::coordinator::Bounds>,
     /// The cluster's level (C17), to be kept on disk too.
-    ///
-    /// Not here, skipped when it comes: 2 replication_status.
     #[prost(uint32, tag = "1001")]
     pub level: u32,
+    /// Not here, skipped when it comes: 2 replication_status.
+    #[prost(message, optional, tag = "1002")]
+    pub repair: ::core::option::Option<super::raftyard::coordinator::Repair>,
 }
 /// How regions are to go on that lost most of their voters. Stores of ours refuse all of it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -502,9 +503,11 @@ pub struct StoreStats {
     /// The newest level that the store's program knows, and the level that its data directory demands (C17).
     #[prost(uint32, tag = "1006")]
     pub program_level: u32,
-    /// Not here, skipped when it comes: 31 dfs.
     #[prost(uint32, tag = "1007")]
     pub data_level: u32,
+    /// Not here, skipped when it comes: 31 dfs.
+    #[prost(message, optional, tag = "1008")]
+    pub soundness: ::core::option::Option<super::raftyard::coordinator::Soundness>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PeerStat {

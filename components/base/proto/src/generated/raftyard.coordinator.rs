@@ -82,6 +82,99 @@ pub struct Merges {
     #[prost(uint64, tag = "4")]
     pub busy_bytes_per_second: u64,
 }
+/// What a store's heartbeat says about its data (R5).
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Soundness {
+    /// Absent while the store knows of no lasting damage.
+    #[prost(message, optional, tag = "1")]
+    pub damage: ::core::option::Option<Damage>,
+    /// The reply to the coordinator's last inquiry.
+    #[prost(message, optional, tag = "2")]
+    pub proof: ::core::option::Option<Proof>,
+    /// Absent in a store that only reports, such as an embedded one.
+    #[prost(message, optional, tag = "3")]
+    pub server: ::core::option::Option<Server>,
+}
+/// The content of the file DAMAGED.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Damage {
+    /// "unreadable" or "went-back".
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub cause: ::prost::alloc::string::String,
+}
+/// A server that can set its data aside, and join as a new store.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Server {
+    #[prost(string, tag = "1")]
+    pub address: ::prost::alloc::string::String,
+    /// Whether the store has last run well at another address. It may be a copy then.
+    #[prost(bool, tag = "2")]
+    pub has_moved: bool,
+    /// Whether the store's engines are shut. Its heartbeat then only asks for the permit, and is no sign of life.
+    #[prost(bool, tag = "3")]
+    pub is_shut: bool,
+    /// The former stores of this server whose data it still keeps.
+    #[prost(uint64, repeated, tag = "4")]
+    pub set_aside: ::prost::alloc::vec::Vec<u64>,
+    /// Whether a replica here has had another history than its leader (R4). It may be the last copy of commits.
+    #[prost(bool, tag = "5")]
+    pub has_diverged: bool,
+}
+/// Asks a store for a scrub and a proof, because a damaged store waits for the permit.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Inquiry {
+    /// The coordinator's term, and its own time.
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+    #[prost(uint64, tag = "2")]
+    pub asked_at: u64,
+    /// A scrub counts if it has begun within this time.
+    #[prost(uint64, tag = "3")]
+    pub scrub_within_ms: u64,
+}
+/// What a store has found after an inquiry has reached it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Proof {
+    #[prost(message, optional, tag = "1")]
+    pub inquiry: ::core::option::Option<Inquiry>,
+    /// The time since the start of its last whole scrub that found nothing; absent without one.
+    #[prost(uint64, optional, tag = "2")]
+    pub scrubbed_ago_ms: ::core::option::Option<u64>,
+    /// The regions whose replicas here cannot be read, or differ from their leaders' replicas.
+    #[prost(uint64, repeated, tag = "3")]
+    pub unsound_regions: ::prost::alloc::vec::Vec<u64>,
+    /// The regions that it leads. Empty until its scrub counts.
+    #[prost(message, repeated, tag = "4")]
+    pub quorums: ::prost::alloc::vec::Vec<Quorum>,
+}
+/// A region whose leadership a lease or a quorum has confirmed.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Quorum {
+    #[prost(uint64, tag = "1")]
+    pub region_id: u64,
+    #[prost(uint64, tag = "2")]
+    pub conf_ver: u64,
+    /// The stores that answer the leader's store, and whose members have acknowledged the committed log.
+    #[prost(uint64, repeated, tag = "3")]
+    pub stores: ::prost::alloc::vec::Vec<u64>,
+}
+/// What the answer to a store's heartbeat says about repairs (R5).
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Repair {
+    #[prost(message, optional, tag = "1")]
+    pub inquiry: ::core::option::Option<Inquiry>,
+    /// The store has the permit, and no region needs it at this moment: it sets its data aside now.
+    #[prost(bool, tag = "2")]
+    pub may_rebuild: bool,
+    /// Those of `set_aside` that are removed, and that no region names. Their data may be deleted.
+    #[prost(uint64, repeated, tag = "3")]
+    pub replaced: ::prost::alloc::vec::Vec<u64>,
+    /// For a damaged store: how its repair stands, in words for people.
+    #[prost(string, tag = "4")]
+    pub detail: ::prost::alloc::string::String,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TestifyRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]

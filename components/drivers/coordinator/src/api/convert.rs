@@ -91,6 +91,7 @@ pub fn store_answer(commands: StoreAnswer) -> pdpb::StoreHeartbeatResponse {
         state: node_state(commands.state).into(),
         bounds: Some(commands.bounds.into()),
         level: commands.level,
+        repair: Some(commands.repair).filter(|repair| *repair != Default::default()),
         ..Default::default()
     }
 }
@@ -111,6 +112,7 @@ pub fn store_stats(stats: &pdpb::StoreStats) -> pdpb::StoreStats {
         since_restart_ms: stats.since_restart_ms,
         program_level: stats.program_level,
         data_level: stats.data_level,
+        soundness: stats.soundness.clone(),
         ..store_stats_message(stats)
     }
 }

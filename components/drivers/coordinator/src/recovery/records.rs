@@ -55,6 +55,8 @@ pub(super) fn renew(
             | Record::Policy(_) => records.push(record),
             // An evicted store may be the only survivor, and a founding may never get its copies.
             Record::Eviction(_) | Record::Founding => {}
+            // A damaged store is banned now, or is a survivor and asks anew.
+            Record::Rebuild(_) => {}
             Record::Claim(_)
             | Record::IdBound(_)
             | Record::Layout { .. }

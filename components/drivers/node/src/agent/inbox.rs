@@ -43,6 +43,8 @@ pub(super) enum Event {
     Inspected(Vec<RegionStatus>),
     /// Their sizes are measured.
     Measured(Measurements),
+    /// The regions of a proof have answered (R5).
+    Confirmed(Vec<RegionStatus>),
     /// The engines have given their figures for the store's heartbeat.
     EnginesRead(EngineFigures),
     /// The answer to the store's heartbeat is on disk.

@@ -144,6 +144,7 @@ impl Agent {
         match event {
             Event::Inspected(statuses) => self.region_reports.inspected(now, env, statuses, out),
             Event::Measured(sizes) => self.region_reports.measured(now, env, sizes, out),
+            Event::Confirmed(statuses) => self.store_reports.confirmed(env, &statuses),
             Event::EnginesRead(figures) => self.store_reports.engines_read(figures),
             Event::Remembered => self.store_reports.remembered(),
             Event::Operator(region, progress) => self.operators.go_on(now, env, region, progress, out),

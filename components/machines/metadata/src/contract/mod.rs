@@ -6,6 +6,7 @@ pub mod kind;
 pub mod notice;
 pub mod pause;
 pub mod policy;
+pub mod repair;
 pub mod request;
 pub mod safe_point;
 pub mod store_info;

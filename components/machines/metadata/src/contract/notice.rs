@@ -7,6 +7,7 @@ use slog::{Logger, info, warn};
 use types::{ClusterKind, StoreId};
 
 use crate::contract::pause::Pause;
+use crate::contract::repair::RebuildRecord;
 
 /// A change in scheduling, or of the cluster's kind or time. A new leadership also tells of the pauses, evictions and
 /// rules that it has loaded.
@@ -30,6 +31,8 @@ pub enum Notice {
     Stalled(StoreId, Drain),
     /// So many regions need a new peer, and no store can take it. Comes at most once a minute for each reason.
     Unplaced(u64, Obstacle),
+    /// The rebuild of a damaged store has come so far (R5).
+    Rebuild(RebuildRecord),
     /// All regions of a new cluster have had their voters.
     Founded,
     /// The timestamps are far ahead of the clock, by this time (T17).
@@ -81,6 +84,11 @@ impl Notice {
             Self::Unplaced(regions, obstacle) => {
                 warn!(logger, "regions need a new replica, and no store can take it";
                     "regions" => regions, "because" => obstacle.why());
+            }
+            Self::Rebuild(rebuild) => {
+                warn!(logger, "the rebuild of a damaged store has made a step"; "store_id" => rebuild.store.0,
+                    "stage" => ?rebuild.stage, "successor" => rebuild.successor.map(|store| store.0),
+                    "cause" => &rebuild.damage.cause);
             }
             Self::Founded => info!(logger, "all regions have their voters: the new cluster serves clients"),
             Self::TimestampsAhead(lead) => {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use placement::{AdminRequest, OperatorId, RegionCommand, RegionReport, Rule, Scheduler};
+use proto::coordinator::Repair;
 use proto::pdpb::StoreStats;
 use types::request::Unanswered;
 use types::{
@@ -13,6 +14,7 @@ use types::{
 
 use crate::contract::error::CoordinatorError;
 use crate::contract::policy::PolicyRecord;
+use crate::contract::repair::RepairChange;
 use crate::contract::safe_point::{Barrier, ServiceAnswer, TxnAdvance};
 use crate::contract::store_info::StoreDescription;
 
@@ -46,6 +48,8 @@ pub struct StoreAnswer {
     pub bounds: Bounds,
     /// The cluster's level, to be kept on disk too (C17).
     pub level: u32,
+    /// What it does for a repair (R5).
+    pub repair: Repair,
 }
 
 /// What a store that asks for its part of the layout is told.
@@ -184,6 +188,23 @@ pub enum Change {
         /// The store.
         store: StoreId,
         /// Told when it stays.
+        reply: Reply<()>,
+    },
+    /// A person lets a damaged store be rebuilt, although the coordinator would not begin that by itself (R5). The
+    /// permit still needs its quorums.
+    RebuildStore {
+        /// The store.
+        store: StoreId,
+        /// Told when the order is durable.
+        reply: Reply<()>,
+    },
+    /// The repair of a damaged store goes on, if that still fits when this is carried out.
+    Repair {
+        /// The store.
+        store: StoreId,
+        /// How.
+        change: RepairChange,
+        /// Told when it is durable.
         reply: Reply<()>,
     },
     /// Change how regions are placed. All of it is taken over, or nothing.
@@ -413,6 +434,8 @@ impl Change {
             Self::LoseStore { reply, .. }
             | Self::BanStore { reply, .. }
             | Self::RestoreStore { reply, .. }
+            | Self::RebuildStore { reply, .. }
+            | Self::Repair { reply, .. }
             | Self::Configure { reply, .. }
             | Self::PauseScheduler { reply, .. }
             | Self::ResumeScheduler { reply, .. }

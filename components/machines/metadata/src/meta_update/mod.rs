@@ -3,6 +3,7 @@
 mod hosting;
 mod kind;
 mod level;
+mod repair;
 mod safe_points;
 
 use std::collections::BTreeMap;
@@ -26,6 +27,7 @@ use crate::contract::version::Version;
 use crate::records::layout::Layout;
 use crate::records::meta::Meta;
 use crate::records::record::{Record, RecordWrite};
+use crate::repair::Repairs;
 
 /// Most regions that one split makes.
 const MAX_SPLIT_REGIONS: u32 = 1024;
@@ -34,11 +36,12 @@ const MAX_SPLIT_REGIONS: u32 = 1024;
 const MAX_SPLIT_PEERS: usize = 64;
 
 /// Settings at whose records an earlier release stops. At their defaults they have no record.
-const NEWER_SETTINGS: [&str; 4] = [
+const NEWER_SETTINGS: [&str; 5] = [
     "schedule.load-floor",
     "schedule.replica-rest-time",
     "schedule.leader-rest-time",
     "replication.coordinator-replicas",
+    "schedule.enable-rebuild",
 ];
 
 /// Several changes that are written together. Memory goes on showing the state before it until the write has succeeded.
@@ -54,6 +57,7 @@ pub(crate) struct MetaUpdate<'a> {
     pub(crate) id_ceiling: u64,
     pub(crate) oracle: &'a mut TimestampOracle,
     pub(crate) placement: &'a Placement,
+    pub(crate) repairs: &'a Repairs,
     /// The state after the changes.
     pub(crate) meta: Meta,
     /// What to write.
@@ -86,6 +90,8 @@ impl MetaUpdate<'_> {
             }
             Change::BuryStore { store, reply } => reply.hold(self.bury_store(at.now, store)),
             Change::RestoreStore { store, reply } => reply.hold(self.restore_store(store)),
+            Change::RebuildStore { store, reply } => reply.hold(self.order_rebuild(at, store)),
+            Change::Repair { store, change, reply } => reply.hold(self.repair(at, store, change)),
             Change::Configure { settings, reply } => reply.hold(self.configure(settings)),
             Change::PauseScheduler { scheduler, duration, reply } => {
                 reply.hold(self.meta.scheduling.pause(at.now, scheduler, duration, &mut self.writes))
@@ -258,45 +264,12 @@ impl MetaUpdate<'_> {
         let record = (**self.meta.live_store(store)?).clone();
         let has_layout = self.meta.layout.is_some();
         if has_layout && record.state == StoreState::Up {
-            self.check_others_suffice(now, store)?;
+            self.meta.check_others_suffice(self.placement, now, store)?;
         }
         let is_gone = !has_layout || self.placement.is_empty(now, store);
         let state = if is_gone { StoreState::Tombstone } else { StoreState::Offline };
         self.set_store(StoreRecord { state, ..record });
         Ok(state)
-    }
-
-    /// Checks that the other stores can take the replicas and the leaders of a store that is up.
-    fn check_others_suffice(&self, now: Instant, store: StoreId) -> Result<(), CoordinatorError> {
-        let cluster = self.placement.cluster();
-        let is_exclusive = cluster.store(store).is_some_and(|known| known.is_exclusive());
-        // Only a rule with constraints puts replicas on exclusive stores.
-        let places = |has_constraints: bool| {
-            let others = self.others_up(store).filter_map(|other| cluster.store(other));
-            let others = others.filter(|other| is_exclusive || has_constraints || !other.is_exclusive());
-            1 + others.filter(|other| other.is_connected(now)).count()
-        };
-        let replicas = self.placement.config().max_replicas;
-        if places(false) <= replicas {
-            return Err(CoordinatorError::TooFewStores { store, up: places(false), replicas });
-        }
-        for rule in self.meta.scheduling.rules.values() {
-            let up = places(!rule.constraints.is_empty());
-            if up <= rule.replicas {
-                let (rule, replicas) = (rule.id.clone(), rule.replicas);
-                return Err(CoordinatorError::TooFewStoresForRule { store, up, rule, replicas });
-            }
-        }
-        if self.others_up(store).all(|other| self.meta.scheduling.evicted.contains(&other)) {
-            return Err(CoordinatorError::NoStoreToLead { store });
-        }
-        Ok(())
-    }
-
-    /// The other stores that were not told to leave.
-    fn others_up(&self, store: StoreId) -> impl Iterator<Item = StoreId> {
-        let up = self.meta.live_stores().filter(|record| record.state == StoreState::Up);
-        up.map(|record| record.description.id).filter(move |other| *other != store)
     }
 
     /// The store becomes a tombstone while regions still name it. It can never register again, so the other stores must
@@ -347,7 +320,7 @@ impl MetaUpdate<'_> {
             let known = self.placement.cluster().store(other);
             !evicted.contains(&other) && known.is_some_and(|known| known.is_connected(now) && !known.is_exclusive())
         };
-        if !evicted.contains(&store) && !self.others_up(store).any(can_lead) {
+        if !evicted.contains(&store) && !self.meta.others_up(store).any(can_lead) {
             return Err(CoordinatorError::NoStoreToLead { store });
         }
         if !evicted.contains(&store) {
@@ -381,6 +354,10 @@ impl MetaUpdate<'_> {
         let mut placement = self.meta.placement(self.config)?;
         for (name, value) in &settings {
             placement.set(name, value)?;
+        }
+        // An earlier release stops at the record of this setting (C17).
+        if !placement.enable_rebuild {
+            self.check_rebuild_level()?;
         }
         // All of them, because one may have changed another: a level of isolation goes with its label.
         let before = self.meta.placement(self.config)?;

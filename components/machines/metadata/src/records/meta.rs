@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use placement::PlacementConfig;
 use placement::config::SETTINGS;
-use types::{ClusterKind, InstanceId, Instant, RegionDescriptor, SafePoints, StoreId, Term, Timestamp};
+use placement::{Placement, PlacementConfig};
+use types::{ClusterKind, InstanceId, Instant, RegionDescriptor, SafePoints, StoreId, StoreState, Term, Timestamp};
 
 use crate::contract::config::CoordinatorConfig;
 use crate::contract::error::CoordinatorError;
 use crate::contract::pause::RunningPause;
 use crate::contract::policy::PolicyRecord;
+use crate::contract::repair::{RebuildRecord, RebuildStage};
 use crate::contract::safe_point::Barrier;
 use crate::contract::store_info::StoreRecord;
 use crate::contract::version::Version;
@@ -39,6 +40,8 @@ pub(crate) struct Meta {
     /// Settings of placement that people changed, by name.
     pub(crate) settings: BTreeMap<String, String>,
     pub(crate) scheduling: Scheduling,
+    /// By the damaged store.
+    pub(crate) rebuilds: BTreeMap<StoreId, RebuildRecord>,
     /// See [`Record::Founding`].
     pub(crate) is_founding: bool,
     /// See [`Record::Sealed`].
@@ -61,7 +64,9 @@ impl Meta {
         let settings = self.settings.iter().map(|(name, value)| Record::Setting(name.clone(), value.clone()));
         let evictions = self.scheduling.evicted.iter().copied().map(Record::Eviction);
         let rules = self.scheduling.rules.values().cloned().map(Record::Rule);
-        let others: usize = stores.chain(settings).chain(evictions).chain(rules).map(|record| record.bytes()).sum();
+        let rebuilds = self.rebuilds.values().cloned().map(Record::Rebuild);
+        let others: usize =
+            stores.chain(settings).chain(evictions).chain(rules).chain(rebuilds).map(|record| record.bytes()).sum();
         // Barriers may be many, so they are not encoded. Each has its name in key and value.
         let nameless = Record::Barrier(Bytes::new(), Barrier { at: Timestamp::ZERO, expires_unix_ms: 0 }).bytes();
         let barriers: usize = self.barriers.keys().map(|name| nameless + 2 * name.len()).sum();
@@ -80,6 +85,59 @@ impl Meta {
     /// Stores that were not removed, by id.
     pub(crate) fn live_stores(&self) -> impl Iterator<Item = &Arc<StoreRecord>> {
         self.stores.values().filter(|record| record.is_live())
+    }
+
+    /// Checks that the other stores can take the replicas and the leaders of a store that is up.
+    pub(crate) fn check_others_suffice(
+        &self,
+        placement: &Placement,
+        now: Instant,
+        store: StoreId,
+    ) -> Result<(), CoordinatorError> {
+        let cluster = placement.cluster();
+        let is_exclusive = cluster.store(store).is_some_and(|known| known.is_exclusive());
+        // Only a rule with constraints puts replicas on exclusive stores.
+        let places = |has_constraints: bool| {
+            let others = self.others_up(store).filter_map(|other| cluster.store(other));
+            let others = others.filter(|other| is_exclusive || has_constraints || !other.is_exclusive());
+            1 + others.filter(|other| other.is_connected(now)).count()
+        };
+        let replicas = placement.config().max_replicas;
+        if places(false) <= replicas {
+            return Err(CoordinatorError::TooFewStores { store, up: places(false), replicas });
+        }
+        for rule in self.scheduling.rules.values() {
+            let up = places(!rule.constraints.is_empty());
+            if up <= rule.replicas {
+                let (rule, replicas) = (rule.id.clone(), rule.replicas);
+                return Err(CoordinatorError::TooFewStoresForRule { store, up, rule, replicas });
+            }
+        }
+        if self.others_up(store).all(|other| self.scheduling.evicted.contains(&other)) {
+            return Err(CoordinatorError::NoStoreToLead { store });
+        }
+        Ok(())
+    }
+
+    /// The other stores that were not told to leave.
+    pub(crate) fn others_up(&self, store: StoreId) -> impl Iterator<Item = StoreId> {
+        let up = self.live_stores().filter(|record| record.state == StoreState::Up);
+        up.map(|record| record.description.id).filter(move |other| *other != store)
+    }
+
+    /// The rebuild that has the cluster's permit (R5).
+    pub(crate) fn permit(&self) -> Option<&RebuildRecord> {
+        self.rebuilds.values().find(|rebuild| rebuild.stage == RebuildStage::Permitted)
+    }
+
+    /// Whether a store has the permit.
+    pub(crate) fn is_permitted(&self, store: StoreId) -> bool {
+        self.rebuilds.get(&store).is_some_and(|rebuild| rebuild.stage == RebuildStage::Permitted)
+    }
+
+    /// The rebuild that has made a store.
+    pub(crate) fn origin_of(&self, store: StoreId) -> Option<&RebuildRecord> {
+        self.rebuilds.values().find(|rebuild| rebuild.successor == Some(store))
     }
 
     /// Whether a recovery has banned any store (U11).
@@ -178,6 +236,7 @@ pub(crate) fn load(records: &[RawRecord], now: Instant) -> Result<Loaded, Coordi
             }
             Record::Level(level) => meta.level = level,
             Record::Policy(policy) => meta.policy = policy,
+            Record::Rebuild(rebuild) => drop(meta.rebuilds.insert(rebuild.store, rebuild)),
             Record::Founding => meta.is_founding = true,
             Record::Sealed(system) => meta.sealed = Some(system),
             Record::Rule(rule) => drop(Arc::make_mut(&mut meta.scheduling.rules).insert(rule.id.clone(), rule)),

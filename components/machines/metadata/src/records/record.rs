@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use placement::{LabelConstraint, LabelOp, Rule, Scheduler};
+use proto::coordinator::Damage;
 use types::codec::{DecodeError, Reader, Writer};
 use types::{
     ClusterId, ClusterKind, InstanceId, KeyRange, RegionDescriptor, SafePoints, StoreId, StoreState, Term, Timestamp,
@@ -13,6 +14,7 @@ use types::{
 
 use crate::contract::pause::Pause;
 use crate::contract::policy::{PolicyRecord, PolicyStamp};
+use crate::contract::repair::{RebuildRecord, RebuildStage};
 use crate::contract::safe_point::Barrier;
 use crate::contract::store_info::{StoreDescription, StoreRecord, instance};
 
@@ -41,6 +43,7 @@ const FOUNDING_TAG: u8 = 0x0E;
 const SEALED_TAG: u8 = 0x0F;
 const LEVEL_TAG: u8 = 0x10;
 const POLICY_TAG: u8 = 0x11;
+const REBUILD_TAG: u8 = 0x12;
 
 /// The milliseconds of a pause without an end.
 const UNTIL_RESUMED_MS: u64 = u64::MAX;
@@ -127,6 +130,8 @@ pub enum Record {
     Level(Level),
     /// The users and roles, from their first change on.
     Policy(PolicyRecord),
+    /// The rebuild of a damaged store (R5).
+    Rebuild(RebuildRecord),
 }
 
 /// The key of a barrier: `09 | name`.
@@ -144,7 +149,7 @@ impl Record {
             Self::Barrier(name, _) => barrier_key(name),
             Self::Setting(name, _) => [&[SETTING_TAG], name.as_bytes()].concat().into(),
             Self::Pause(scheduler, _) => [&[PAUSE_TAG], scheduler.name().as_bytes()].concat().into(),
-            Self::Eviction(store) => key.u64(store.0).into_bytes().into(),
+            Self::Eviction(store) | Self::Rebuild(RebuildRecord { store, .. }) => key.u64(store.0).into_bytes().into(),
             Self::Rule(rule) => [&[RULE_TAG], rule.id.as_bytes()].concat().into(),
             _ => key.into_bytes().into(),
         }
@@ -169,6 +174,7 @@ impl Record {
             Self::Sealed(_) => SEALED_TAG,
             Self::Level(_) => LEVEL_TAG,
             Self::Policy(_) => POLICY_TAG,
+            Self::Rebuild(_) => REBUILD_TAG,
         }
     }
 
@@ -210,6 +216,7 @@ impl Record {
             Self::Pause(scheduler, pause) => record.bytes(scheduler.name().as_bytes()).u64(remaining_ms(*pause)),
             Self::Eviction(store) => record.u64(store.0),
             Self::Rule(rule) => write_rule(record, rule),
+            Self::Rebuild(rebuild) => write_rebuild(record, rebuild),
         };
         record.seal(crc32fast::hash).into()
     }
@@ -280,6 +287,7 @@ fn record_name(tag: u8) -> Option<&'static str> {
         SEALED_TAG => "sealed",
         LEVEL_TAG => "level",
         POLICY_TAG => "policy",
+        REBUILD_TAG => "rebuild",
         _ => return None,
     })
 }
@@ -329,6 +337,7 @@ fn read_fields(tag: u8, version: u8, reader: &mut Reader<'_>) -> Result<Record, 
             stamp: PolicyStamp { system_version: reader.u64()?, revision: reader.u64()? },
             bytes: Bytes::copy_from_slice(reader.bytes()?),
         }),
+        REBUILD_TAG => Record::Rebuild(read_rebuild(reader)?),
         other => return Err(reader.impossible("tag", other.into())),
     })
 }
@@ -357,11 +366,7 @@ fn read_store(reader: &mut Reader<'_>) -> Result<StoreRecord, DecodeError> {
     let state = reader.u8()?;
     let state = StoreState::from_number(state).ok_or_else(|| reader.impossible("state", state.into()))?;
     let instance = instance(reader.u64()?);
-    let bootstrapped = match reader.u8()? {
-        0 => false,
-        1 => true,
-        other => return Err(reader.impossible("bootstrapped", other.into())),
-    };
+    let bootstrapped = read_flag(reader, "bootstrapped")?;
     let description = StoreDescription {
         id,
         address: read_text(reader, "address")?,
@@ -377,6 +382,41 @@ fn read_store(reader: &mut Reader<'_>) -> Result<StoreRecord, DecodeError> {
         level: 0,
     };
     Ok(StoreRecord { description, state, instance, bootstrapped })
+}
+
+fn write_rebuild(record: Writer, rebuild: &RebuildRecord) -> Writer {
+    record
+        .u64(rebuild.store.0)
+        .u8(rebuild.stage as u8)
+        .u64(rebuild.since_unix_ms)
+        .u8(rebuild.is_ordered.into())
+        .u64(rebuild.successor.unwrap_or_default().0)
+        .bytes(rebuild.damage.kind.as_bytes())
+        .bytes(rebuild.damage.cause.as_bytes())
+}
+
+fn read_rebuild(reader: &mut Reader<'_>) -> Result<RebuildRecord, DecodeError> {
+    Ok(RebuildRecord {
+        store: reader.u64()?.into(),
+        stage: match reader.u8()? {
+            0 => RebuildStage::Ordered,
+            1 => RebuildStage::Permitted,
+            2 => RebuildStage::Ended,
+            other => return Err(reader.impossible("stage", other.into())),
+        },
+        since_unix_ms: reader.u64()?,
+        is_ordered: read_flag(reader, "ordered")?,
+        successor: Some(StoreId(reader.u64()?)).filter(|store| store.0 != 0),
+        damage: Damage { kind: read_text(reader, "kind")?, cause: read_text(reader, "cause")? },
+    })
+}
+
+fn read_flag(reader: &mut Reader<'_>, field: &'static str) -> Result<bool, DecodeError> {
+    match reader.u8()? {
+        0 => Ok(false),
+        1 => Ok(true),
+        other => Err(reader.impossible(field, other.into())),
+    }
 }
 
 fn read_labels(reader: &mut Reader<'_>) -> Result<BTreeMap<String, String>, DecodeError> {
@@ -458,7 +498,19 @@ mod tests {
     use super::*;
 
     fn samples() -> Vec<Record> {
-        [first_samples(), scheduling_samples(), hosting_samples(), level_samples(), policy_samples()].concat()
+        [first_samples(), scheduling_samples(), hosting_samples(), level_samples(), policy_samples(), rebuild_samples()]
+            .concat()
+    }
+
+    fn rebuild_samples() -> Vec<Record> {
+        vec![Record::Rebuild(RebuildRecord {
+            store: StoreId(3),
+            stage: RebuildStage::Permitted,
+            since_unix_ms: 99,
+            is_ordered: true,
+            successor: Some(StoreId(4)),
+            damage: Damage { kind: "unreadable".to_owned(), cause: "12.sst".to_owned() },
+        })]
     }
 
     fn policy_samples() -> Vec<Record> {
@@ -595,6 +647,7 @@ mod tests {
             (hosting_samples(), include_str!("../../tests/golden/hosting.v1.txt")),
             (level_samples(), include_str!("../../tests/golden/level.v1.txt")),
             (policy_samples(), include_str!("../../tests/golden/policy.v1.txt")),
+            (rebuild_samples(), include_str!("../../tests/golden/rebuild.v1.txt")),
         ] {
             let actual: Vec<String> =
                 samples.iter().map(|record| format!("{} {}", hex(&record.key()), hex(&record.encode()))).collect();

@@ -187,6 +187,7 @@ fn transfer_leader(
     let why = match context.leader_bar(region, to) {
         bar if bar <= context.leader_bar(region, region.leader.store_id) => None,
         Some(LeaderBar::Evicted) => Some("its leaders are evicted: end the eviction first"),
+        Some(LeaderBar::Damaged) => Some(Unfit::Damaged.why()),
         Some(LeaderBar::Rule) => Some(Unfit::Rule.why()),
         Some(LeaderBar::Slow | LeaderBar::Recovering) => {
             Some("it is slow, or was so lately: wait, or pause the scheduler slow")

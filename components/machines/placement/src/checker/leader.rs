@@ -1,4 +1,4 @@
-//! A leader moves away from a store that is evicted or slow (B7), or that its rule does not want (B8).
+//! A leader moves away from a store that is evicted, slow (B7) or damaged (R2), or that its rule does not want (B8).
 
 use super::Verdict;
 use crate::checker::obstacle::Obstacle;
@@ -17,7 +17,7 @@ pub(crate) fn evictor(bar: LeaderBar) -> Option<Scheduler> {
     match bar {
         LeaderBar::Rule => None,
         LeaderBar::Recovering | LeaderBar::Slow => Some(Scheduler::Slow),
-        LeaderBar::Evicted => Some(Scheduler::Evict),
+        LeaderBar::Damaged | LeaderBar::Evicted => Some(Scheduler::Evict),
     }
 }
 

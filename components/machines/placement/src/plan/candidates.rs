@@ -30,6 +30,8 @@ pub enum Unfit {
     Absent,
     /// It was told to leave.
     Leaving,
+    /// Its data are damaged (R2).
+    Damaged,
     /// Its labels keep it for others.
     Exclusive,
     /// The region's rule wants other labels.
@@ -59,6 +61,7 @@ impl Unfit {
         match self {
             Self::Absent => "there are not enough stores",
             Self::Leaving => "it is leaving",
+            Self::Damaged => "it is damaged",
             Self::Exclusive => "its labels keep it for others",
             Self::Rule => "the region's rule wants other labels",
             Self::Isolation => "it would share a location with another replica at the isolation level",
@@ -78,6 +81,7 @@ impl Unfit {
         match self {
             Self::Absent => "every store has a replica already: add a store",
             Self::Leaving => "every other store is leaving, too: add a store",
+            Self::Damaged => "the other stores are damaged: see `raftyard ctl health`, or add a store",
             Self::Exclusive => "the other stores' labels keep them for others",
             Self::Rule => "no other store has the labels that the region's rule wants: add a store, or change the rule",
             Self::Isolation => {
@@ -113,6 +117,7 @@ impl<'a> Context<'a> {
         let load = store.load.unwrap_or_default();
         let checks = [
             (store.is_leaving, Unfit::Leaving),
+            (self.policy.damaged.contains(&store.id), Unfit::Damaged),
             (!store.is_connected(self.now), Unfit::Disconnected),
             (load.is_stopping, Unfit::Stopping),
             (store.is_low_on_space(self.config.low_space_percent), Unfit::LowOnSpace),

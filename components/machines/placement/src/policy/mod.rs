@@ -2,7 +2,7 @@
 //! schedulers.
 //!
 //! The coordinator keeps rules, evictions and pauses durable, and gives them to each new
-//! [`Placement`](crate::Placement). Slow and absent stores are known from heartbeats alone.
+//! [`Placement`](crate::Placement). Slow, absent and damaged stores are known from heartbeats alone.
 
 mod absence;
 mod label;
@@ -32,6 +32,8 @@ pub(crate) enum LeaderBar {
     Recovering,
     /// The store is slow.
     Slow,
+    /// The store is damaged (R2).
+    Damaged,
     /// People have evicted its leaders.
     Evicted,
 }
@@ -41,6 +43,7 @@ pub(crate) enum LeaderBar {
 pub(crate) struct Policy {
     pub(crate) rules: Rules,
     pub(crate) evicted: BTreeSet<StoreId>,
+    pub(crate) damaged: BTreeSet<StoreId>,
     pub(crate) paused: BTreeSet<Scheduler>,
     pub(crate) slow: SlowStores,
     pub(crate) absences: Absences,
@@ -60,6 +63,9 @@ impl Policy {
     pub(crate) fn store_bar(&self, now: Instant, store: StoreId) -> Option<LeaderBar> {
         if self.evicted.contains(&store) {
             return Some(LeaderBar::Evicted);
+        }
+        if self.damaged.contains(&store) {
+            return Some(LeaderBar::Damaged);
         }
         match self.slow.slowness(now, store) {
             Slowness::Normal | Slowness::Overloaded => None,

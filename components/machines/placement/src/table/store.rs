@@ -123,7 +123,7 @@ impl StoreState {
     }
 
     /// The same, after so many more bytes have come.
-    pub(crate) fn is_low_on_space_with(&self, low_space_percent: u64, coming_bytes: u64) -> bool {
+    pub fn is_low_on_space_with(&self, low_space_percent: u64, coming_bytes: u64) -> bool {
         let Some(load) = self.load.filter(|load| load.capacity_bytes > 0) else { return false };
         let available = load.available_bytes.saturating_sub(coming_bytes);
         // Then its own log takes what is left, if anything is.

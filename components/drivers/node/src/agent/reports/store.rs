@@ -3,6 +3,7 @@
 //! A regular heartbeat reads the engines, makes the call, and writes the answer. The next one waits for all three, so
 //! the coordinator sees a store whose disk hangs as disconnected in the end. When the store becomes slow or ceases to
 //! be (B7), or loses or regains a neighbour (B10), a heartbeat with the last figures of the engines leaves at once.
+//! So does one in each second while the store is damaged, or is asked for proofs (R5).
 //! Only one call is open at a time, so heartbeats keep their order.
 
 use std::cmp::Reverse;
@@ -14,6 +15,7 @@ use observe::metrics::store::StoreSize;
 use proto::coordinator::Merges;
 use proto::metapb::NodeState;
 use proto::pdpb::{ErrorType, PeerStat, StoreHeartbeatResponse, StoreStats};
+use region::RegionStatus;
 use slog::{Logger, debug, error, info, warn};
 use snapshot::{Direction, TransferStatus};
 use store::{DiskStatus, Served, StoreHandle, StoreState};
@@ -24,6 +26,7 @@ use super::links::Links;
 use super::recovery;
 use super::slow::SlowScore;
 use super::slowness::Slowness;
+use super::soundness::Proofs;
 use crate::agent::call::{Answer, Call, CallErrorKind, Caller, Outcome};
 use crate::agent::config::AgentConfig;
 use crate::agent::contract::{AgentEnv, CoordinatorKind, Output};
@@ -53,6 +56,7 @@ pub(in crate::agent) struct StoreReports {
     slow: SlowScore,
     slowness: Slowness,
     links: Links,
+    proofs: Proofs,
     /// The flag of the last heartbeat that arrived.
     has_said_slow: bool,
     /// The silent stores in that heartbeat.
@@ -129,6 +133,7 @@ impl StoreReports {
             slow: SlowScore::default(),
             slowness: Slowness::new(now),
             links: Links::default(),
+            proofs: Proofs::default(),
             has_said_slow: false,
             has_said_silent: Vec::new(),
             started: now,
@@ -157,11 +162,13 @@ impl StoreReports {
     }
 
     /// Whether the coordinator should not wait for the next regular heartbeat.
-    fn has_news(&self, store: &StoreHandle) -> bool {
+    fn has_news(&self, env: &AgentEnv) -> bool {
         self.links.needs_contact
             || self.links.is_cut_off()
             || self.coordinator == CoordinatorKind::Ours
-                && (self.says_slow() != self.has_said_slow || silent_stores(store) != self.has_said_silent)
+                && (self.says_slow() != self.has_said_slow
+                    || silent_stores(&env.store) != self.has_said_silent
+                    || self.proofs.are_urgent(env))
     }
 
     /// Begins or sends a heartbeat, if one is due.
@@ -175,7 +182,7 @@ impl StoreReports {
             self.has_new_figures = false;
             self.slow.after(self.config.store_interval, &metrics.log_write_duration, store.hangs_for());
             self.send(now, env, out);
-        } else if self.may_send_news && self.has_news(store) {
+        } else if self.may_send_news && self.has_news(env) {
             self.send(now, env, out);
         } else if self.is_idle() && self.timer.fire(now) {
             let store = store.clone();
@@ -205,11 +212,15 @@ impl StoreReports {
         (self.figures, self.has_new_figures) = (figures, true);
     }
 
+    pub(in crate::agent) fn confirmed(&mut self, env: &AgentEnv, statuses: &[RegionStatus]) {
+        self.proofs.confirmed(env, statuses);
+    }
+
     fn send(&mut self, now: Instant, env: &AgentEnv, out: &mut Vec<Output>) {
         let metrics = &env.store_metrics;
         self.latest.unix_s = env.unix_seconds();
         self.latest.regions.extend(new_traffic(&env.store));
-        let stats = Box::new(self.stats(now, env));
+        let stats = Box::new(StoreStats { soundness: self.proofs.tell(env), ..self.stats(now, env) });
         metrics.size[StoreSize::Capacity].set(stats.capacity as i64);
         metrics.size[StoreSize::Available].set(stats.available as i64);
         metrics.size[StoreSize::Used].set(stats.used_size as i64);
@@ -233,6 +244,7 @@ impl StoreReports {
                 self.has_said_silent.clone_from(&stats.silent_stores);
                 self.delivered(&env.store);
                 self.log_answer(&answer, logger);
+                self.proofs.ask(env, answer.repair.as_ref().and_then(|repair| repair.inquiry));
                 let told = told(&env.store, &answer);
                 match &answer.recovery_plan {
                     Some(plan) => {

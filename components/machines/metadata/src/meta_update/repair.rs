@@ -1,0 +1,94 @@
+//! The records of rebuilds: orders, the cluster's one permit, and its end (R5).
+
+use proto::coordinator::Damage;
+use types::{StoreId, StoreState, level, planted};
+
+use super::MetaUpdate;
+use crate::contract::error::CoordinatorError;
+use crate::contract::repair::{RebuildRecord, RebuildStage, RepairChange};
+use crate::contract::request::Moment;
+use crate::contract::store_info::StoreRecord;
+use crate::records::record::Record;
+use crate::repair::{BRAKE, Facts};
+
+impl MetaUpdate<'_> {
+    pub(super) fn check_rebuild_level(&self) -> Result<(), CoordinatorError> {
+        if self.meta.level.reached >= level::REBUILD {
+            return Ok(());
+        }
+        let reason = "the cluster rebuilds no store before `raftyard ctl upgrade finish`: run that first".to_owned();
+        Err(CoordinatorError::Invalid { reason })
+    }
+
+    pub(super) fn order_rebuild(&mut self, at: Moment, store: StoreId) -> Result<(), CoordinatorError> {
+        self.meta.live_store(store)?;
+        self.check_rebuild_level()?;
+        let known = self.meta.rebuilds.get(&store).cloned();
+        if known.as_ref().is_some_and(|known| known.successor.is_some()) {
+            return Ok(());
+        }
+        let facts = Facts { at, meta: &self.meta, placement: self.placement, is_hosted: self.admission.is_some() };
+        let damage = self.repairs.check_order(facts, store).map_err(|reason| CoordinatorError::Invalid { reason })?;
+        let rebuild = known.unwrap_or_else(|| new_rebuild(at, store, damage));
+        self.set_rebuild(RebuildRecord { is_ordered: true, ..rebuild });
+        Ok(())
+    }
+
+    pub(super) fn repair(&mut self, at: Moment, store: StoreId, change: RepairChange) -> Result<(), CoordinatorError> {
+        let known = self.meta.rebuilds.get(&store).cloned();
+        match (change, known) {
+            (RepairChange::Drain, _) => drop(self.remove_store(at.now, store)?),
+            (RepairChange::Permit(damage), known) => {
+                self.meta.live_store(store)?;
+                self.permit(at, known.unwrap_or_else(|| new_rebuild(at, store, damage)));
+            }
+            (RepairChange::Succeed(successor), Some(known)) if known.successor.is_none() => {
+                // The successor takes the replicas, so the other stores need not suffice.
+                if let Ok(record) = self.meta.live_store(store) {
+                    self.set_store(StoreRecord { state: StoreState::Offline, ..(**record).clone() });
+                }
+                self.set_rebuild(RebuildRecord { successor: Some(successor), ..known });
+            }
+            (RepairChange::End, Some(known)) => self.end_rebuild(at, known),
+            (RepairChange::Succeed(_) | RepairChange::End, _) => {}
+        }
+        Ok(())
+    }
+
+    fn permit(&mut self, at: Moment, rebuild: RebuildRecord) {
+        // Two stores may have found the permit free before this write.
+        match self.meta.permit().cloned() {
+            // The new store is damaged too. The permit stays with its server.
+            Some(holder) if holder.successor == Some(rebuild.store) => self.end_rebuild(at, holder),
+            Some(_) if !planted!("two-permits") => return,
+            _ => {}
+        }
+        let is_old = |known: &RebuildRecord| known.stage == RebuildStage::Ended && known.age(at.unix_ms) > BRAKE;
+        let old = self.meta.rebuilds.values().filter(|known| is_old(known));
+        self.writes.extend(old.map(|old| Record::Rebuild(old.clone()).delete()));
+        self.meta.rebuilds.retain(|_, known| !is_old(known));
+        self.set_rebuild(RebuildRecord { stage: RebuildStage::Permitted, since_unix_ms: at.unix_ms, ..rebuild });
+    }
+
+    fn end_rebuild(&mut self, at: Moment, rebuild: RebuildRecord) {
+        if rebuild.successor.is_some() {
+            return self.set_rebuild(RebuildRecord {
+                stage: RebuildStage::Ended,
+                since_unix_ms: at.unix_ms,
+                ..rebuild
+            });
+        }
+        self.meta.rebuilds.remove(&rebuild.store);
+        self.writes.push(Record::Rebuild(rebuild).delete());
+    }
+
+    fn set_rebuild(&mut self, rebuild: RebuildRecord) {
+        self.write(&Record::Rebuild(rebuild.clone()));
+        self.meta.rebuilds.insert(rebuild.store, rebuild);
+    }
+}
+
+fn new_rebuild(at: Moment, store: StoreId, damage: Damage) -> RebuildRecord {
+    let stage = RebuildStage::Ordered;
+    RebuildRecord { store, stage, since_unix_ms: at.unix_ms, is_ordered: false, successor: None, damage }
+}
