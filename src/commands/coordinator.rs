@@ -10,7 +10,7 @@ use slog::{error, info};
 use types::ErrorCode;
 
 use super::api::Api;
-use super::process::{NodeEnd, Observed, run_node};
+use super::process::{NodeEnd, Observed, listen, run_node};
 use super::process_args::{AddressFields, ProcessArgs, environment, set};
 use super::{Failure, greeting, logging};
 
@@ -102,7 +102,7 @@ pub fn run(args: &CoordinatorArgs) -> Result<(), Failure> {
             started.inspect(|node| node.offer_log_level(&level))
         }
     };
-    match run_node(&logging, start, &observed)? {
+    match run_node(&logging, &listen(&logging)?, start, &observed)? {
         None => Ok(()),
         Some((node, NodeEnd::Signal(_))) => Ok(node.stop()?),
         Some((node, NodeEnd::Failed(reason))) => {

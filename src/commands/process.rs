@@ -51,6 +51,14 @@ pub enum NodeEnd {
     Failed(String),
 }
 
+/// The signals of the process. It listens once, so that no signal is lost between two starts.
+///
+/// # Errors
+/// When threads cannot be had.
+pub fn listen(logging: &Logging) -> Result<Signals, NodeError> {
+    Signals::listen(logging.logger(), logging.reopen()).map_err(NodeError::Runtime)
+}
+
 /// Runs a node until it shall end, or cannot go on. A log file has the reason when the node cannot start; where the log
 /// goes to standard error, the reason stands there once. See [`run_started`].
 ///
@@ -58,10 +66,11 @@ pub enum NodeEnd {
 /// As `run_started`.
 pub fn run_node<N: Send + 'static>(
     logging: &Logging,
+    signals: &Signals,
     start: impl FnOnce() -> Result<N, NodeError> + Send + 'static,
     observed: &Observed<N>,
 ) -> Result<Option<(N, NodeEnd)>, Failure> {
-    run_started(logging, start, observed).inspect_err(|failure| {
+    run_started(signals, start, observed).inspect_err(|failure| {
         if logging.reopen().is_some() {
             error!(logging.logger(), "the start failed"; "reason" => %failure);
         }
@@ -74,12 +83,11 @@ pub fn run_node<N: Send + 'static>(
 /// # Errors
 /// When the node cannot start, or threads cannot be had.
 fn run_started<N: Send + 'static>(
-    logging: &Logging,
+    signals: &Signals,
     start: impl FnOnce() -> Result<N, NodeError> + Send + 'static,
     observed: &Observed<N>,
 ) -> Result<Option<(N, NodeEnd)>, Failure> {
     let no_threads = |error| Failure::from(NodeError::Runtime(error));
-    let signals = Signals::listen(logging.logger(), logging.reopen()).map_err(no_threads)?;
     // The node is handled outside of it: ending a node blocks.
     let waiting = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(no_threads)?;
     let (sender, mut started) = oneshot::channel();

@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use observe::Registry;
 use server::config::Config;
 use server::data_dir::role::NodeRole;
+use server::process::{AfterFailure, OnDamage};
 use server::{NodeError, StoreNode};
 use slog::{Logger, error, info};
 use store::StopProgress;
 use types::ErrorCode;
 
 use super::api::Api;
-use super::process::{NodeEnd, Observed, run_node};
+use super::process::{NodeEnd, Observed, listen, run_node};
 use super::process_args::{AddressFields, ProcessArgs, environment, set};
 use super::{Failure, greeting, logging};
 
@@ -99,22 +99,30 @@ pub fn run(args: &ServerArgs) -> Result<(), Failure> {
         greeting: greeting::of_store,
         config: config.clone(),
     };
-    let start = {
-        let logger = logger.clone();
-        let level = logging.level().clone();
-        move || {
-            let on_wait = || greeting::print(&greeting::without_cluster(&config));
-            StoreNode::start_telling(&config, &Registry::new(), &logger, &on_wait)
-                .inspect(|node| node.offer_log_level(&level))
-        }
-    };
-    match run_node(&logging, start, &observed)? {
-        None => Ok(()),
-        Some((node, NodeEnd::Signal(_))) => Ok(node.stop(&mut |progress| log_progress(logger, progress))?),
-        Some((node, NodeEnd::Failed(reason))) => {
-            error!(logger, "the store cannot go on"; "reason" => &reason);
-            node.kill();
-            Err(Failure::failed(format!("the store cannot go on: {reason}"), STORE_FAILED))
+    let signals = listen(&logging)?;
+    let mut on_damage = OnDamage::Rebuild;
+    loop {
+        let start = {
+            let (config, logger, level) = (config.clone(), logger.clone(), logging.level().clone());
+            move || {
+                let on_wait = || greeting::print(&greeting::without_cluster(&config));
+                StoreNode::start_repairing(&config, on_damage, &logger, &on_wait)
+                    .inspect(|node| node.offer_log_level(&level))
+            }
+        };
+        let (node, reason) = match run_node(&logging, &signals, start, &observed)? {
+            None => return Ok(()),
+            Some((node, NodeEnd::Signal(_))) => return Ok(node.stop(&mut |progress| log_progress(logger, progress))?),
+            Some((node, NodeEnd::Failed(reason))) => (node, reason),
+        };
+        error!(logger, "the store cannot go on"; "reason" => &reason);
+        let next = node.after_failure(&config);
+        node.kill();
+        let message = format!("the store cannot go on: {reason}");
+        match next {
+            AfterFailure::Exit => return Err(Failure::failed(message, STORE_FAILED)),
+            AfterFailure::ExitForGood => return Err(Failure::configuration(message, STORE_FAILED)),
+            AfterFailure::Start(next) => on_damage = next,
         }
     }
 }

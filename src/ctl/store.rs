@@ -42,6 +42,15 @@ pub async fn run(args: &CtlArgs, cluster: &AdminClient, output: Output, wanted: 
             let answer = cluster.pd(Method::Post, &format!("/store/{store}/state?state=Up"), None).await?;
             output.show(&answer, || format!("store {store} stays"))
         }
+        (Some(StoreCommand::Rebuild { store }), _) => {
+            let store = store.id(cluster).await?;
+            let answer = cluster.pd(Method::Post, &format!("/store/{store}/rebuild"), None).await?;
+            output.show(&answer, || {
+                hint(&format!(
+                    "store {store} is rebuilt as soon as no region needs it; `raftyard ctl store {store}` shows the progress"
+                ))
+            })
+        }
         (Some(StoreCommand::Evict { store }), _) => {
             scheduler::run(cluster, output, Some(&SchedulerCommand::Evict { store }), args.timeout()).await
         }
@@ -132,6 +141,10 @@ fn one(store: &Store, directory: Option<String>, now_ms: u64) -> String {
     }
     if let Some(replacement) = &store.replacing {
         rows.push(("replacing", draining(replacement)));
+    }
+    if let Some(repair) = &store.repair {
+        rows.push(("damage", format!("{}: {}", repair.kind, repair.cause)));
+        rows.push(("repair", format!("{}: {}", repair.state, repair.detail)));
     }
     card(&rows)
 }

@@ -32,6 +32,12 @@ pub enum StoreCommand {
         /// The store's id or address.
         store: StoreName,
     },
+    /// Rebuild a damaged store that waits for this command. Its server sets the data aside, and joins as a new store.
+    /// That begins only when each region has a quorum without the store.
+    Rebuild {
+        /// The store's id or address.
+        store: StoreName,
+    },
     /// Take all leaders from a store before maintenance. The same as `scheduler evict`.
     Evict {
         /// The store's id or address.

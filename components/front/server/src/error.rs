@@ -2,13 +2,16 @@
 
 use std::io;
 
+use apply::ApplyError;
 use client::PdError;
 use coordinator::discovery::HostedError;
 use engine::EngineError;
 use metadata::CoordinatorError;
 use metadata::rebuild::RebuildError;
 use net::SecurityError;
+use region::RegionError;
 use store::StoreError;
+use types::codec::DecodeError;
 use types::{ClusterKind, ErrorCode, StoreId};
 
 use crate::config::ConfigError;
@@ -130,6 +133,23 @@ pub enum NodeError {
         /// The store.
         store: StoreId,
     },
+    /// Another process has run for longer as this store (R7).
+    #[error(
+        "{data_dir} is a copy: {proof}. Empty this directory, and the server joins as a new store. If it is the original, \
+         stop the other server for good, and delete the file COPY here"
+    )]
+    Copy {
+        /// The data directory.
+        data_dir: String,
+        /// Which store runs where.
+        proof: String,
+    },
+    /// Damage keeps the store from opening, and its next start asks for a rebuild (R5).
+    #[error("{0}. Or start the server again: it then rebuilds the store, as soon as no region needs it")]
+    Damaged(Box<NodeError>),
+    /// The store ends, because its server has the permit (R5).
+    #[error("the store is damaged, and its server now rebuilds it")]
+    Rebuilds,
 }
 
 impl NodeError {
@@ -156,8 +176,40 @@ impl NodeError {
             Self::HostedAlready { .. } => ErrorCode("RY-SERVER-013"),
             Self::Removed { .. } => ErrorCode("RY-SERVER-014"),
             Self::Policy(_) => ErrorCode("RY-SERVER-015"),
+            Self::Copy { .. } => ErrorCode("RY-HOSTED-012"),
+            Self::Damaged(error) => error.code(),
+            Self::Rebuilds => ErrorCode("RY-SERVER-016"),
         }
     }
+
+    /// Whether bytes on disk are not what was written. An error of the disk or a newer format is no damage.
+    pub(crate) fn is_damage(&self) -> bool {
+        match self {
+            Self::Engine(error) => is_engine_damage(error),
+            Self::Store(error) => is_store_damage(error),
+            Self::Hosted(HostedError::Store { code, .. }) => *code == ErrorCode("RY-ENGINE-004"),
+            _ => false,
+        }
+    }
+}
+
+/// See [`NodeError::is_damage`].
+pub(crate) fn is_store_damage(error: &StoreError) -> bool {
+    match error {
+        StoreError::Engine(error)
+        | StoreError::Region(RegionError::Engine(error))
+        | StoreError::Apply(ApplyError::Engine(error)) => is_engine_damage(error),
+        StoreError::Restore { .. } => true,
+        _ => false,
+    }
+}
+
+fn is_engine_damage(error: &EngineError) -> bool {
+    matches!(
+        error,
+        EngineError::Corruption { .. }
+            | EngineError::Record { source: DecodeError::Checksum { .. } | DecodeError::Truncated { .. }, .. }
+    )
 }
 
 /// What to do about an address that cannot be listened on.
@@ -167,5 +219,26 @@ fn advice(error: &io::Error) -> &'static str {
         io::ErrorKind::AddrNotAvailable => "; this machine has no such address",
         io::ErrorKind::PermissionDenied => "; ports below 1024 are not for every user",
         _ => "; does the name of the host resolve?",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_wrong_bytes_are_damage() {
+        let (engine, record, cause) = ("log", "ident", String::new);
+        for (error, is_damage) in [
+            (EngineError::Corruption { engine, cause: cause() }, true),
+            (EngineError::Record { engine, source: DecodeError::Checksum { record, stored: 1, computed: 2 } }, true),
+            (EngineError::Record { engine, source: DecodeError::Version { record, version: 3, supported: 2 } }, false),
+            (EngineError::Io { engine, operation: "open", cause: cause() }, false),
+            (EngineError::DiskFull { engine, operation: "open", cause: cause() }, false),
+            (EngineError::Locked { path: "log".into() }, false),
+        ] {
+            let error = NodeError::Store(error.into());
+            assert_eq!(error.is_damage(), is_damage, "{error}");
+        }
     }
 }

@@ -41,6 +41,9 @@ pub struct Store {
     /// How the replacement of its peers stands, if it counts as lost.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replacing: Option<Draining>,
+    /// How its repair stands, if it is damaged or has lately replaced a damaged store.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub repair: Option<Repair>,
     /// Whether it does not answer, and the cluster misses it too. `raftyard ctl` adds this field.
     #[serde(skip_serializing)]
     pub is_silent: bool,
@@ -51,6 +54,20 @@ impl Store {
     pub const fn id(&self) -> StoreId {
         StoreId(self.store.id)
     }
+}
+
+/// How the repair of a damaged store stands (R5).
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct Repair {
+    /// `unreadable` or `went-back`.
+    pub kind: String,
+    /// The proof of the damage.
+    pub cause: String,
+    /// `draining`, `scrubbing`, `rebuilding`, `waiting` or `needs-operator`. For a day, the new store has `rebuilt`.
+    pub state: String,
+    /// One sentence about the store, with the next step.
+    pub detail: String,
 }
 
 /// How the emptying of a store stands, in regions.

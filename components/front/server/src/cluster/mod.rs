@@ -7,6 +7,7 @@
 //! | How does a store join, and report afterwards? | `join`, `store_id`, `agent`, `calls`, `standing` |
 //! | Where are the other stores? | `peers`, `address_cache` |
 //! | How do users and roles reach all stores? | `policy` |
+//! | How is a damaged store replaced? | `rebuild` |
 //! | How does a single coordinator move into the stores? | `move_in` |
 //! | How is a lost coordinator rebuilt? | `recovery` asks, `survey` answers |
 
@@ -21,6 +22,7 @@ pub(crate) mod level;
 pub(crate) mod move_in;
 pub(crate) mod peers;
 mod policy;
+pub(crate) mod rebuild;
 pub(crate) mod recovery;
 pub(crate) mod standing;
 mod store_id;

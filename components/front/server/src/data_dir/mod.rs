@@ -1,5 +1,8 @@
 //! The small files of a data directory, beside the engines.
 
+pub(crate) mod copy;
+pub(crate) mod damaged;
+pub(crate) mod identity;
 pub mod intent;
 pub(crate) mod lease_prefixes;
 pub mod policy;

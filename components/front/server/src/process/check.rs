@@ -12,6 +12,7 @@ use rustix::fs::{Access, access};
 use super::listen::listen;
 use super::runtime::NodeRuntime;
 use crate::config::Config;
+use crate::data_dir::copy;
 use crate::data_dir::role::{NodeRole, is_claimed};
 use crate::error::NodeError;
 
@@ -80,12 +81,12 @@ fn is_running(data_dir: &Path) -> bool {
 /// Checks that a data directory can be written or made, and is not for something else.
 ///
 /// # Errors
-/// `DataDir`, `Role`.
+/// `DataDir`, `Role`, `Copy`.
 pub(super) fn data_dir(path: &Path, role: NodeRole) -> Result<(), NodeError> {
     let there = path.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
     may_write_in(there).map_err(|source| NodeError::DataDir { data_dir: path.display().to_string(), source })?;
     is_claimed(path, role)?;
-    Ok(())
+    copy::read(path).map_or(Ok(()), |proof| Err(NodeError::Copy { data_dir: path.display().to_string(), proof }))
 }
 
 /// Reads the store's copy of the policy. With rights on, the other stores must take its certificate for a store (J2).

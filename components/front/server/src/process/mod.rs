@@ -3,7 +3,8 @@
 //! A node owns its tokio runtime, so that ending it ends every connection and task at once: a killed node must
 //! not answer. Starting and stopping block; call them on a thread of your own, not inside a runtime.
 //!
-//! Reading order: [`check`], `serving`, `store` with `early_port` and `transactions`, `coordinator`, then the helpers.
+//! Reading order: [`check`], `serving`, `store` with `early_port`, `transactions` and `repair`, `coordinator`, then
+//! the helpers.
 
 pub mod check;
 mod coordinator;
@@ -12,6 +13,7 @@ mod etcd_port;
 mod listen;
 pub mod memory;
 mod observer;
+mod repair;
 mod runtime;
 mod serving;
 mod store;
@@ -19,5 +21,6 @@ mod ticker;
 mod transactions;
 
 pub use self::coordinator::{CoordinatorNode, CoordinatorRole};
+pub use self::repair::{AfterFailure, OnDamage};
 pub use self::serving::ServingNode;
 pub use self::store::{StoreNode, StoreRole};

@@ -1,7 +1,7 @@
 //! From the store's threads to the agent, the coordinator, the log and the process.
 
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use futures::FutureExt;
 use region::Inconsistency;
@@ -10,12 +10,21 @@ use store::{RegionView, StoreError, StoreObserver};
 use tokio::sync::watch;
 use types::RegionId;
 
-use crate::error::NodeError;
+use crate::error::{NodeError, is_store_damage};
+
+/// The kinds of failure that change what the process does next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cause {
+    Copy,
+    Damage,
+    Other,
+}
 
 /// Passes the events of a store on.
 pub(super) struct NodeObserver {
     observers: Vec<Arc<dyn StoreObserver>>,
     failure: watch::Sender<Option<String>>,
+    cause: OnceLock<Cause>,
     logger: Logger,
 }
 
@@ -26,12 +35,18 @@ impl NodeObserver {
         logger: Logger,
     ) -> (Arc<Self>, watch::Receiver<Option<String>>) {
         let (failure, failed) = watch::channel(None);
-        (Arc::new(Self { observers, failure, logger }), failed)
+        (Arc::new(Self { observers, failure, cause: OnceLock::new(), logger }), failed)
+    }
+
+    /// The kind of the first failure.
+    pub(super) fn cause(&self) -> Option<Cause> {
+        self.cause.get().copied()
     }
 
     /// Waits for an error, and has the process end with it.
     pub(super) async fn fail_with(self: Arc<Self>, error: impl Future<Output = NodeError>) {
         let error = error.await;
+        self.cause.get_or_init(|| if matches!(error, NodeError::Copy { .. }) { Cause::Copy } else { Cause::Other });
         self.failure.send_replace(Some(format!("{error} ({})", error.code())));
     }
 
@@ -69,6 +84,7 @@ impl StoreObserver for NodeObserver {
 
     fn store_failed(&self, error: &StoreError) {
         self.observers.iter().for_each(|observer| observer.store_failed(error));
+        self.cause.get_or_init(|| if is_store_damage(error) { Cause::Damage } else { Cause::Other });
         self.failure.send_replace(Some(format!("{} ({})", error, error.code())));
     }
 }

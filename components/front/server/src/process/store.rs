@@ -6,6 +6,7 @@ use std::time::Duration;
 use client::PdConfig;
 use client::admin::{AdminClient, STATUS_TIMEOUT, Watch};
 use coordinator::discovery::Hosted;
+use futures::FutureExt;
 use net::{Bounds, DialError, Port, Security};
 use node::agent::{Agent, AgentConfig, Inbox, Membership};
 use observe::metrics::store::StoreSize;
@@ -23,6 +24,7 @@ use services::{health, notices};
 use slog::{Logger, info, o};
 use store::{StopProgress, Store, StoreConfig, StoreEnv, StoreHandle};
 use tokio::sync::Notify;
+use tonic::service::Routes;
 use transport::{
     AddressResolver, Collaborators, LocalStore, StoreIdentity, Transport, TransportConfig, TransportMetrics,
 };
@@ -31,6 +33,7 @@ use types::{ClusterKind, StoreId};
 use super::early_port;
 use super::etcd_port::{EtcdParts, EtcdPort, ServingEtcd};
 use super::observer::NodeObserver;
+use super::repair::{OnDamage, note_copy, shut_store};
 use super::runtime::NodeRuntime;
 use super::serving::{Opening, ServingNode, Started, claim_engines};
 use super::transactions::Attachment;
@@ -41,9 +44,11 @@ use crate::cluster::hosting::{Hosting, Parts, follow_leaders};
 use crate::cluster::join::Joiner;
 use crate::cluster::level::DataLevel;
 use crate::cluster::peers::PdResolver;
+use crate::cluster::rebuild::{Rebuilder, Shut};
 use crate::cluster::survey::SurveyService;
 use crate::cluster::{census, standing};
 use crate::config::{Config, RaftstoreConfig};
+use crate::data_dir::damaged;
 use crate::data_dir::role::NodeRole;
 use crate::error::NodeError;
 use crate::http::status;
@@ -59,7 +64,7 @@ pub type StoreNode = ServingNode<StoreRole>;
 
 /// Changes how a store finds the other stores. It is no generic parameter, because each caller's crate would then
 /// compile the whole start again.
-type Through<'a> = dyn Fn(StoreId, Arc<dyn AddressResolver>) -> Arc<dyn AddressResolver> + 'a;
+pub(super) type Through<'a> = dyn Fn(StoreId, Arc<dyn AddressResolver>) -> Arc<dyn AddressResolver> + 'a;
 
 /// The parts that only a store has.
 pub struct StoreRole {
@@ -70,6 +75,9 @@ pub struct StoreRole {
     transactions: Option<Transactions>,
     etcd_address: Option<String>,
     etcd: Option<ServingEtcd>,
+    pub(super) observer: Arc<NodeObserver>,
+    /// Whether the directory had the file `DAMAGED` at the start.
+    pub(super) was_damaged: bool,
 }
 
 impl StoreNode {
@@ -95,7 +103,7 @@ impl StoreNode {
         logger: &Logger,
         on_wait: &dyn Fn(),
     ) -> Result<Self, NodeError> {
-        Self::launch(config, registry, logger, on_wait, &|_, resolver| resolver)
+        Self::launch(config, OnDamage::Report, registry, logger, on_wait, &|_, resolver| resolver)
     }
 
     /// Starts a store as [`start`](Self::start) does, in a network that may have faults: the store with this id finds
@@ -109,17 +117,19 @@ impl StoreNode {
         logger: &Logger,
         through: &Through<'_>,
     ) -> Result<Self, NodeError> {
-        Self::launch(config, registry, logger, &|| (), through)
+        Self::launch(config, OnDamage::Report, registry, logger, &|| (), through)
     }
 
-    fn launch(
+    pub(super) fn launch(
         config: &Config,
+        on_damage: OnDamage,
         registry: &Registry,
         logger: &Logger,
         on_wait: &dyn Fn(),
         through: &Through<'_>,
     ) -> Result<Self, NodeError> {
-        let node = Self::start_unless(config, registry, logger, on_wait, through, std::future::pending::<()>())?;
+        let node =
+            Self::launch_unless(config, on_damage, registry, logger, on_wait, through, std::future::pending::<()>())?;
         Ok(node.expect("nothing ends this start"))
     }
 
@@ -132,10 +142,23 @@ impl StoreNode {
         through: &Through<'_>,
         end: impl Future,
     ) -> Result<Option<Self>, NodeError> {
+        Self::launch_unless(config, OnDamage::Report, registry, logger, on_wait, through, end)
+    }
+
+    fn launch_unless(
+        config: &Config,
+        on_damage: OnDamage,
+        registry: &Registry,
+        logger: &Logger,
+        on_wait: &dyn Fn(),
+        through: &Through<'_>,
+        end: impl Future,
+    ) -> Result<Option<Self>, NodeError> {
         config.validate()?;
         let runtime = NodeRuntime::new("store", config.server.grpc_threads)?;
-        let start = Box::pin(start(config, registry, logger, &runtime, on_wait, through));
-        let started = runtime.block_on(layer::unless(end, start)).transpose()?;
+        let start = Box::pin(start(config, on_damage, registry, logger, &runtime, on_wait, through));
+        let started = runtime.block_on(layer::unless(end, start)).transpose();
+        let started = started.map_err(|error| note_copy(&config.server.data_dir, error, logger))?;
         Ok(started.map(|started| Self { runtime, started }))
     }
 
@@ -199,6 +222,7 @@ impl StoreNode {
 
 async fn start(
     config: &Config,
+    on_damage: OnDamage,
     registry: &Registry,
     logger: &Logger,
     runtime: &NodeRuntime,
@@ -210,14 +234,35 @@ async fn start(
         Opening::new(NodeRole::Store, config, registry, logger, runtime).await?;
     let etcd_port = EtcdPort::listen(config).await?;
     let etcd_address = etcd_port.as_ref().map(|port| port.address.clone());
+    let data_dir = &server.data_dir;
+    let addresses = Arc::new(AddressCache::open(data_dir, logger));
+    let own = vec![ports.address.clone()];
+    let endpoints = if server.single { own.clone() } else { server.endpoints() };
+    let mut pd_config =
+        PdConfig { security: security.clone(), retries_denials: true, ..PdConfig::new(endpoints.clone()) };
+    let shut = shut_store(data_dir, on_damage);
+    let sets_aside = shut.is_some() || damaged::has_begun(data_dir);
+    if sets_aside || !damaged::stores(data_dir).is_empty() {
+        // The membership list has gone with the engines, and the seeds may have left the cluster long ago.
+        let others = addresses.all().into_iter().map(|store| store.address);
+        pd_config.endpoints.extend(others.filter(|other| !endpoints.contains(other) && *other != ports.address));
+    }
+    if sets_aside {
+        let refusing = early_port::serve(Routes::default(), &listener, &judge, runtime, logger);
+        let _refusing = refusing.map_err(|source| NodeError::Listen { address: ports.address.clone(), source })?;
+        let steps =
+            Shut { dir: data_dir, address: &ports.address, config: pd_config.clone(), starting: &starting, logger };
+        if let Some((identity, damage, disk)) = shut {
+            steps.await_permit(&identity, damage, &disk).await?;
+        }
+        steps.set_aside().await?;
+    }
     starting.wait_for("the store opens its data");
     let api = config.api().kind();
     let engines = claim_engines(NodeRole::Store, api.unwrap_or(ClusterKind::Open), config, logger)?;
     let description = describe(config, &ports.address, &ports.status_address, started);
-    let addresses = Arc::new(AddressCache::open(&server.data_dir, logger));
-    let own = vec![ports.address.clone()];
-    let endpoints = if server.single { own.clone() } else { server.endpoints() };
-    let cluster = AdminClient::new([own, endpoints.clone()].concat(), STATUS_TIMEOUT).secured(security.clone());
+    let was_damaged = engines.disk.damage().is_some();
+    let cluster = AdminClient::new([own, endpoints].concat(), STATUS_TIMEOUT).secured(security.clone());
     let watch = Arc::new(Watch::new(&cluster, {
         let addresses = Arc::clone(&addresses);
         move || addresses.to_ask()
@@ -244,8 +289,6 @@ async fn start(
     // Others may be waiting for this store: a founder for its seeds, or a new coordinator for a survey.
     let early = early_port::serve(routes.clone(), &listener, &judge, runtime, logger);
     let early = early.map_err(|source| NodeError::Listen { address: ports.address.clone(), source })?;
-    let pd_config = PdConfig { security: security.clone(), retries_denials: true, ..PdConfig::new(endpoints) };
-    let data_dir = &server.data_dir;
     let joiner = Joiner {
         data_dir,
         engines: &engines,
@@ -266,6 +309,8 @@ async fn start(
     // The store adds its id to its own lines.
     let store_logger = logger.clone();
     let logger = logger.new(o!("store_id" => ident.store.0));
+    // Before the store opens: damage may keep it shut from then on.
+    let rebuilder = (on_damage != OnDamage::Report).then(|| Rebuilder::open(data_dir, ident, &ports.address, &logger));
     let local = Arc::new(LocalStore::default());
     let resolver = through(
         ident.store,
@@ -447,16 +492,30 @@ async fn start(
     ports.status.show(Arc::new(source), operations.merge(page).merge(targets));
     runtime.spawn(refresh_addresses(addresses, pd.clone(), logger.clone()));
     runtime.spawn(follow_leaders(hosted.clone(), pd.clone()));
-    runtime.spawn(Arc::clone(&observer).fail_with(objection));
+    runtime.spawn(Arc::clone(&observer).fail_with({
+        let (data_dir, logger) = (data_dir.clone(), logger.clone());
+        async move { note_copy(&data_dir, objection.await, &logger) }
+    }));
     let level = DataLevel::new(config.server.data_dir.clone(), logger.clone());
-    runtime.spawn(observer.supervise("the agent", drive(agent, news, pd, level, clock)));
+    let reports = drive(agent, news, pd, level, rebuilder.flatten(), clock).map(|()| NodeError::Rebuilds);
+    runtime.spawn(Arc::clone(&observer).supervise("the agent", Arc::clone(&observer).fail_with(reports)));
     info!(logger, "store serves"; "address" => &ports.address, "status_address" => &ports.status_address);
     Ok(Started {
         ports,
         running,
         failed,
         logger,
-        role: StoreRole { store: handle, hosted, services, readiness, transactions, etcd_address, etcd },
+        role: StoreRole {
+            store: handle,
+            hosted,
+            services,
+            readiness,
+            transactions,
+            etcd_address,
+            etcd,
+            observer,
+            was_damaged,
+        },
     })
 }
 

@@ -9,6 +9,7 @@
 //! | `/store/{id}` | GET | one of them |
 //! | `/store/{id}` | DELETE | lets it leave: it is emptied first |
 //! | `/store/{id}/state?state=Up` | POST | lets it stay after all; `Offline` is DELETE |
+//! | `/store/{id}/rebuild` | POST | orders the rebuild of a damaged store |
 //! | `/regions` | GET | lists regions by key; `?key=` (hex) begins, `?limit=` ends the list |
 //! | `/regions/key` | GET | the same for `?limit=` of 16; the key is text without `?format=hex` |
 //! | `/regions/size`, `keys`, `writeflow`, `readflow`, `confver`, `version` | GET | those with the most of it, `?limit=` of them |
@@ -99,6 +100,7 @@ fn router(bridge: Bridge, metrics: Option<Arc<dyn StatusSource>>, guard: Guard) 
         .route("/stores", get(stores::list))
         .route("/store/{id}", get(stores::one).delete(stores::leave))
         .route("/store/{id}/state", post(stores::set_state))
+        .route("/store/{id}/rebuild", post(stores::rebuild))
         .route("/regions", get(regions::list))
         .route("/regions/key", get(regions::from_key))
         .route("/regions/count", get(regions::count))

@@ -5,8 +5,8 @@ use std::cmp::Reverse;
 use axum::Json;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
-use metadata::{Change, CoordinatorError, StoreHealth, StoreView, View};
-use overview::answers::{DrainWait, Draining, Label, RoundedBytes, Store, StoreIdentity, StoreStatus, Stores};
+use metadata::{Change, CoordinatorError, RepairStatus, StoreHealth, StoreView, View};
+use overview::answers::{DrainWait, Draining, Label, Repair, RoundedBytes, Store, StoreIdentity, StoreStatus, Stores};
 use placement::{Drain, Obstacle};
 use serde_json::json;
 use services::pd::bridge::Bridge;
@@ -103,6 +103,13 @@ pub(super) async fn set_state(
     }
 }
 
+/// Orders the rebuild of a damaged store (R5).
+pub(super) async fn rebuild(State(bridge): State<Bridge>, id: Result<Path<u64>, PathRejection>) -> Answer {
+    let store = StoreId(id?.0);
+    bridge.ask(|reply| Change::RebuildStore { store, reply }).await?;
+    Ok(super::done("The store is rebuilt as soon as no region needs it."))
+}
+
 pub(super) fn state_name(store: &StoreView<'_>) -> &'static str {
     match (store.record.state, store.health) {
         (StoreState::Tombstone, _) => "Tombstone",
@@ -160,8 +167,13 @@ fn shown(view: &View<'_>, store: &StoreView<'_>) -> Store {
         },
         draining: view.drain(store).as_ref().map(draining),
         replacing: view.placement().replacement(view.now(), description.id).as_ref().map(draining),
+        repair: view.repair(description.id).map(repair),
         is_silent: false,
     }
+}
+
+fn repair(RepairStatus { damage, state, detail }: RepairStatus) -> Repair {
+    Repair { kind: damage.kind, cause: damage.cause, state: state.to_owned(), detail }
 }
 
 /// How the emptying of a store stands; what for most of its regions wait comes first.

@@ -1,0 +1,113 @@
+//! How a server starts and goes on when its directory is damaged (R5), or is a copy (R7).
+
+use std::path::Path;
+
+use coordinator::discovery::HostedError;
+use engine::{Damage, DamageKind, Disk};
+use observe::Registry;
+use slog::{Logger, warn};
+use snapshot::DataDisk;
+
+use super::observer::Cause;
+use super::store::StoreNode;
+use crate::cluster::rebuild::petitioner;
+use crate::config::Config;
+use crate::data_dir::identity::Identity;
+use crate::data_dir::{copy, damaged};
+use crate::error::NodeError;
+
+/// What a start does about damage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnDamage {
+    /// The store only reports it.
+    Report,
+    /// The store serves what it can, until its server may rebuild it.
+    Rebuild,
+    /// The engines stay shut, and the server only asks for the permit.
+    StayShut,
+}
+
+/// What the process does after its store has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AfterFailure {
+    /// It ends.
+    Exit,
+    /// It ends, and no restart helps: its directory is a copy.
+    ExitForGood,
+    /// It starts the store again, after [`kill`](StoreNode::kill).
+    Start(OnDamage),
+}
+
+impl StoreNode {
+    /// Starts a store as [`start_telling`](Self::start_telling) does, for a process that follows
+    /// [`after_failure`](Self::after_failure). Such a server can rebuild its store.
+    ///
+    /// # Errors
+    /// See [`NodeError`].
+    pub fn start_repairing(
+        config: &Config,
+        on_damage: OnDamage,
+        logger: &Logger,
+        on_wait: &dyn Fn(),
+    ) -> Result<Self, NodeError> {
+        let dir = &config.server.data_dir;
+        let on_damage = if config.server.single { OnDamage::Report } else { on_damage };
+        let start =
+            |on_damage| Self::launch(config, on_damage, &Registry::new(), logger, on_wait, &|_, resolver| resolver);
+        match start(on_damage) {
+            Err(error) if error.is_damage() && on_damage == OnDamage::Rebuild && petitioner(dir).is_some() => {
+                let Ok(disk) = DataDisk::open(dir) else { return Err(error) };
+                if disk.damage().is_some() {
+                    warn!(logger, "the damaged store does not open"; "reason" => %error);
+                    return start(OnDamage::StayShut);
+                }
+                match disk.mark_damaged(&Damage { kind: DamageKind::Unreadable, cause: first_clause(&error) }) {
+                    Ok(()) => Err(NodeError::Damaged(Box::new(error))),
+                    Err(_) => Err(error),
+                }
+            }
+            started => started,
+        }
+    }
+
+    /// What follows the store's [`failure`](Self::failure).
+    pub fn after_failure(&self, config: &Config) -> AfterFailure {
+        let dir = &config.server.data_dir;
+        let role = &self.started.role;
+        let damage = self.handle().engines().disk.damage();
+        let can_wait = damage.is_some_and(|damage| damage.kind == DamageKind::Unreadable) && petitioner(dir).is_some();
+        match role.observer.cause() {
+            Some(Cause::Copy) => AfterFailure::ExitForGood,
+            _ if config.server.single => AfterFailure::Exit,
+            _ if damaged::has_begun(dir) => AfterFailure::Start(OnDamage::Rebuild),
+            // With the mark no compaction runs, so the store may last, and vote. It gets one such try.
+            Some(Cause::Damage) if can_wait && !role.was_damaged => AfterFailure::Start(OnDamage::Rebuild),
+            Some(Cause::Damage) if can_wait => AfterFailure::Start(OnDamage::StayShut),
+            _ => AfterFailure::Exit,
+        }
+    }
+}
+
+/// What a store says when it must not open its engines, and can ask for the permit instead.
+pub(super) fn shut_store(dir: &Path, on_damage: OnDamage) -> Option<(Identity, Damage, DataDisk)> {
+    let identity = petitioner(dir).filter(|_| on_damage != OnDamage::Report && !damaged::has_begun(dir))?;
+    let disk = DataDisk::open(dir).ok().filter(|disk| !disk.is_banned())?;
+    let damage =
+        disk.damage().filter(|damage| damage.kind == DamageKind::WentBack || on_damage == OnDamage::StayShut)?;
+    Some((identity, damage, disk))
+}
+
+/// Marks the directory if the error says that it has lost against another one (C15), and names the directory.
+pub(super) fn note_copy(dir: &Path, error: NodeError, logger: &Logger) -> NodeError {
+    let NodeError::Hosted(HostedError::Copy { store, address }) = error else { return error };
+    let proof = format!("store {store} runs already at {address}");
+    if let Err(error) = copy::mark(dir, &proof) {
+        warn!(logger, "the file COPY is not written: keep this server off"; "reason" => %error);
+    }
+    NodeError::Copy { data_dir: dir.display().to_string(), proof }
+}
+
+/// The finding of an error, without its advice.
+fn first_clause(error: &NodeError) -> String {
+    error.to_string().split("; ").next().unwrap_or_default().to_owned()
+}
