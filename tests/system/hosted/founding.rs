@@ -194,5 +194,12 @@ fn seeds_of_two_clusters_and_a_copied_directory_are_refused() {
         first.resume();
         refuses(&mut copy, &["--single"], "RY-HOSTED-012").await;
         first.ready().await;
+
+        // The verdict lasts: the copy does not take the place of an original that is off (R7).
+        first.kill();
+        copy.start_once_with(&["--single"]);
+        let ended = copy.end().await;
+        assert_eq!(ended.status.code(), Some(2), "{}", ended.log);
+        assert!(ended.log.contains(&format!("{} is a copy", copy.data_dir.display())), "{}", ended.log);
     });
 }

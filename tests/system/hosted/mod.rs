@@ -1,9 +1,10 @@
 //! Servers that host their coordinator: how they become a cluster, and what clients see while one of them is away. The
 //! move of a single coordinator is in `moves`.
 //!
-//! Reading order: [`first_use`], [`founding`], [`turns`], [`clients`].
+//! Reading order: [`first_use`], [`founding`], [`turns`], [`clients`], [`rebuilds`].
 
 mod clients;
 mod first_use;
 mod founding;
+mod rebuilds;
 mod turns;

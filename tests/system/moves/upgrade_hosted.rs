@@ -126,6 +126,21 @@ fn is_of_level_0(released: &Path) -> bool {
     is_of_version(released, "0.2") || is_of_version(released, "0.3")
 }
 
+/// The cluster's level. A release without levels lacks the path.
+async fn level(cluster: &Cluster) -> u64 {
+    let url = &cluster.stores[0].address;
+    until("the coordinator tells its level", async || {
+        match crate::support::http::get(url, "/pd/api/v1/upgrade").await.map_err(|error| error.to_string())? {
+            (404, _) => Ok(0),
+            (_, body) => serde_json::from_str::<serde_json::Value>(&body)
+                .ok()
+                .and_then(|told| told["level"].as_u64())
+                .ok_or(body),
+        }
+    })
+    .await
+}
+
 /// All servers run the release. A program can connect only from level 1 on.
 async fn check_connect(cluster: &Cluster, released: &Path) {
     match raftyard::connect(cluster.endpoints()).await {
@@ -190,7 +205,8 @@ pub async fn etcd(seed: u64, released: &Path, client: &Program) {
     let fit = |process: Process, _| process.of_version(released);
     let Fronts { mut cluster, addresses } =
         Fronts::start_placed(ClusterShape::default(), &["key/3", "key/6"], fit).await;
-    let raises_level = is_of_level_0(released);
+    let released_level = level(&cluster).await;
+    let raises_level = released_level < types::level::NEWEST.into();
     let mut load = client.bare_command();
     load.args(["-endpoints", &addresses.join(","), "-seed", &seed.to_string()]);
     foreign::under_load(load, async {
@@ -199,7 +215,9 @@ pub async fn etcd(seed: u64, released: &Path, client: &Program) {
         let mut rng = Rng::new(seed);
         for (store, program) in [(0, &*new), (0, released), (0, &new), (1, &new), (2, &new)] {
             let finished = cluster.ctl(&["upgrade", "finish"]);
-            assert_eq!(finished.is_err(), raises_level, "a store runs the release: {finished:?}");
+            // A coordinator of a release with levels finds nothing to do.
+            assert!(finished.is_err() || released_level > 0, "a store runs the release: {finished:?}");
+            assert_eq!(level(&cluster).await, released_level);
             replace(&mut cluster.stores[store], program).await;
             // Together longer than a front avoids commands after an old leader's refusal.
             for _ in 0..4 {

@@ -339,6 +339,18 @@ scenes! {
     a_survivor_misses_the_commits: 0;
     // The writes behind the removal of a winner are not executed (U8).
     a_removed_peer_survives: 0;
+    // A scrub from before the damage counts for the permit (R5).
+    a_damaged_leader_is_rebuilt: 0;
+    // A server sets its data aside although another store can take its replicas (R5).
+    a_damaged_store_has_a_spare: 0;
+    // The question for the permit counts as a sign of life, so the old store is never removed (R5).
+    a_shut_store_is_rebuilt: 0;
+    // A new coordinator forgets the permit, or the new store (R5).
+    a_rebuild_is_killed_at_each_step: 0;
+    // A store acts on an old permit, although a region needs it by then (R5).
+    a_second_store_is_lost_at_each_step: 0;
+    // Two stores get the permit at once (R5).
+    two_stores_are_damaged: 0;
     // A peer applies a split in its tail that may never have been committed (U5).
     // A store takes a ban, and an earlier release can still start on its disk (U3).
     a_split_is_never_committed: 0;

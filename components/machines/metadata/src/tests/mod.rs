@@ -7,6 +7,7 @@ mod levels;
 mod machine;
 mod operators;
 mod rebuild;
+mod repairs;
 mod safe_points;
 mod scheduling;
 mod ways_in;

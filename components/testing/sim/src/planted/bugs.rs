@@ -518,6 +518,17 @@ bugs! {
         "A peer whose committed entries differ from its leader's asks for a snapshot.",
         &[("scene", "the last copy must stay")];
 
+    // The rebuild of a damaged store.
+    a_permit_without_quorums: "permit-without-quorum", "R5", Calm in a_second_store_is_lost_at_each_step,
+        "A damaged store is set aside, although a region has no quorum without it.",
+        &[("rebuilds", "takes the quorum"), ("rebuilds", "no scrubbed quorum")];
+    a_permit_without_a_new_scrub: "permit-without-scrub", "R5", Calm in a_damaged_leader_is_rebuilt,
+        "A scrub from before the damage counts for the permit.",
+        &[("rebuilds", "no scrubbed quorum")];
+    two_permits: "two-permits", "R5", Calm in two_stores_are_damaged,
+        "A second store gets a permit while the first one has it.",
+        &[("rebuilds", "during the rebuild")];
+
     // The recovery after a lost quorum.
     a_tail_that_is_dropped: "tail-dropped", "U8", Calm in a_survivor_misses_the_commits,
         "A successor gets the applied data of its winner, and not the writes in the tail.",

@@ -19,7 +19,7 @@ use crate::node::cell::Outgoing;
 use crate::node::coordinator_node::{FromCoordinator, ToCoordinator, stream_of};
 use crate::node::due::Due;
 use crate::node::{Endpoint, Turn};
-use crate::world::{World, Wrong, agent_calls};
+use crate::world::{World, Wrong, agent_calls, rebuilds};
 
 /// The pause after an attempt that the coordinator could not serve.
 const BACKOFF: Duration = Duration::from_millis(200);
@@ -108,6 +108,7 @@ pub(crate) fn attempt_failed(world: &mut World, at: usize, number: u64) -> Resul
 }
 
 fn end_call(world: &mut World, at: usize, open: OpenCall, outcome: Outcome) -> Result<(), Wrong> {
+    rebuilds::hear(world, at, &outcome)?;
     match open.id {
         Some(id) => step_agent(world, at, Input::Answer(id, outcome)),
         None => joining::step_join(world, at, outcome),

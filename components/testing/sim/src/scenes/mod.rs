@@ -29,6 +29,7 @@ mod lost;
 mod oracle;
 mod polls;
 mod reads;
+mod rebuilds;
 mod recovery;
 mod repeats;
 mod replicas;
@@ -237,6 +238,12 @@ pub const SCENES: &[Scene] = &[
     scene!(discovery::a_sealed_coordinator_restarts by MoveIn),
     scene!(discovery::one_voter_gets_the_decision by MoveIn),
     scene!(discovery::a_removed_voter_gets_the_decision by MoveIn),
+    scene!(rebuilds::a_damaged_leader_is_rebuilt by Init),
+    scene!(rebuilds::a_damaged_store_has_a_spare by Init),
+    scene!(rebuilds::a_shut_store_is_rebuilt by Init),
+    scene!(rebuilds::a_rebuild_is_killed_at_each_step by Init),
+    scene!(rebuilds::a_second_store_is_lost_at_each_step by Init),
+    scene!(rebuilds::two_stores_are_damaged by Init),
     scene!(recovery::a_survivor_misses_the_commits on five),
     scene!(recovery::a_removed_peer_survives on five),
     scene!(recovery::a_split_is_never_committed on five),

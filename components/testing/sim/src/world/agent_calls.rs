@@ -5,7 +5,7 @@ use std::time::Duration;
 use node::agent::{Call, CallId, Output};
 
 use super::wire::{Cargo, Packet};
-use super::{World, hosting};
+use super::{World, hosting, rebuilds};
 use crate::node::Endpoint;
 use crate::node::agent::{AgentDriver, OpenCall};
 use crate::node::coordinator_node::ToCoordinator;
@@ -40,7 +40,8 @@ pub(super) fn agent_output(world: &mut World, at: usize, output: Output, after: 
 }
 
 /// Begins a call: of the agent, or without an id of a store that joins.
-pub(crate) fn call_coordinator(world: &mut World, at: usize, id: Option<CallId>, call: Call) {
+pub(crate) fn call_coordinator(world: &mut World, at: usize, id: Option<CallId>, mut call: Call) {
+    rebuilds::add_server(world, at, &mut call);
     let timeout = match &call {
         Call::PutStore { timeout: Some(timeout), .. } => *timeout,
         _ => CALL_TIMEOUT,

@@ -7,7 +7,7 @@
 //!
 //! Reading order: this file, `happening` and `schedule`, `turn` (a process does something), `sending` with `wire` and
 //! `agent_calls` (what leaves a process), `endings`, `watching`, `view`. Then the kinds of clusters: `hosting` with
-//! `outsiders`, `static_cluster` with `growth`, and `transactions`.
+//! `outsiders`, `static_cluster` with `growth`, `transactions`, and `rebuilds`.
 
 pub(crate) mod agent_calls;
 pub(crate) mod endings;
@@ -15,6 +15,7 @@ pub(crate) mod growth;
 pub(crate) mod happening;
 pub(crate) mod hosting;
 mod outsiders;
+pub(crate) mod rebuilds;
 mod schedule;
 pub(crate) mod sending;
 pub(crate) mod static_cluster;
@@ -34,6 +35,7 @@ use types::{Instant, RegionId, StoreId};
 
 use self::happening::Happening;
 use self::hosting::Hosting;
+use self::rebuilds::Rebuilds;
 use self::schedule::Schedule;
 use self::static_cluster::StaticCluster;
 use self::transactions::Transactions;
@@ -75,6 +77,7 @@ pub(crate) struct World {
     /// Only in a cluster that does not begin raw.
     pub(crate) transactions: Option<Transactions>,
     pub(crate) hosting: Hosting,
+    pub(crate) rebuilds: Rebuilds,
     pub(crate) tap: Box<dyn CoordinatorTap>,
     /// The store that was told to leave, and may be told to stay.
     pub(crate) draining: Option<StoreId>,
@@ -170,6 +173,7 @@ impl World {
             static_cluster: None,
             transactions: None,
             hosting: Hosting::new(WayIn::Single, seed, shape.stores),
+            rebuilds: Rebuilds::default(),
             tap,
             draining: None,
             met: BTreeSet::new(),

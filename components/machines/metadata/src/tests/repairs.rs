@@ -1,0 +1,309 @@
+//! What becomes of a damaged store (R5). Store 3 is the damaged one, and store 1 leads the only region.
+
+use std::time::Duration;
+
+use placement::RegionReport;
+use proto::coordinator::{Damage, Proof, Quorum, Repair, Server, Soundness};
+use proto::pdpb::StoreStats;
+use types::{KeyRange, Peer, PeerRole, RegionDescriptor, RegionEpoch, StoreId, StoreState, Term, level};
+
+use super::bench::{Bench, config, description};
+use crate::{Change, CoordinatorConfig, CoordinatorError, Request, StoreDescription, StoreHealth};
+
+const GIB: u64 = 1 << 30;
+const SECOND: Duration = Duration::from_secs(1);
+
+struct Cluster {
+    bench: Bench,
+    region: RegionDescriptor,
+    /// The stores that report, beside the damaged one.
+    sound: Vec<u64>,
+    /// What the leader says.
+    keeps_up: Vec<u64>,
+    scrubbed_ago_ms: Option<u64>,
+    damaged: StoreStats,
+}
+
+fn stats(store_id: u64, address: u64, damage: Option<Damage>, set_aside: &[u64]) -> StoreStats {
+    let server = Server { address: description(address).address, set_aside: set_aside.to_vec(), ..Server::default() };
+    let soundness = Some(Soundness { damage, proof: None, server: Some(server) });
+    let (capacity, available, used_size) = (10 * GIB, 8 * GIB, 2 * GIB);
+    StoreStats { store_id, capacity, available, used_size, region_count: 1, soundness, ..StoreStats::default() }
+}
+
+fn damage() -> Option<Damage> {
+    Some(Damage { kind: "unreadable".to_owned(), cause: "12.sst".to_owned() })
+}
+
+impl Cluster {
+    fn at_level(level: u32) -> Self {
+        let mut bench = Bench::fresh(CoordinatorConfig { level, split_keys: Vec::new(), ..config() });
+        bench.restart();
+        bench.ask(|reply| Change::AllocateIds { count: 5, reply }).unwrap();
+        let region = RegionDescriptor::default();
+        let damaged = stats(3, 3, damage(), &[]);
+        let mut cluster =
+            Self { bench, region, sound: vec![1, 2], keeps_up: vec![1, 2, 3], scrubbed_ago_ms: Some(0), damaged };
+        for store in 1..=3 {
+            cluster.register(store, store).unwrap();
+            cluster.bench.get_layout(store, store).unwrap();
+        }
+        let id = cluster.bench.view().regions().next().unwrap().descriptor().id;
+        cluster.region =
+            RegionDescriptor { id, range: KeyRange::all(), epoch: RegionEpoch::INITIAL, peers: Vec::new() };
+        cluster.set_members(&[1, 2, 3].map(|store| (store, PeerRole::Voter)));
+        cluster
+    }
+
+    fn new() -> Self {
+        Self::at_level(level::REBUILD)
+    }
+
+    fn register(&mut self, store: u64, address: u64) -> Result<(), CoordinatorError> {
+        self.bench.put_store(StoreDescription { id: store.into(), level: level::NEWEST, ..description(address) })
+    }
+
+    fn set_members(&mut self, members: &[(u64, PeerRole)]) {
+        let peer =
+            |(store, role): &(u64, PeerRole)| Peer { id: (store + 900).into(), store_id: (*store).into(), role: *role };
+        self.region.peers = members.iter().map(peer).collect();
+        self.region.epoch.conf_ver += 1;
+        self.report_region();
+    }
+
+    fn report_region(&mut self) {
+        let (descriptor, leader) = (self.region.clone().into(), self.region.peers[0]);
+        let report = Box::new(RegionReport { descriptor, leader, term: Term(9), ..RegionReport::default() });
+        self.bench.ask(|reply| Request::RegionHeartbeat { report, reply }).unwrap();
+    }
+
+    fn report(&mut self, stats: StoreStats) -> Repair {
+        self.bench.ask(|reply| Request::StoreHeartbeat { stats: Box::new(stats), reply }).unwrap().repair
+    }
+
+    /// All stores report for some seconds. Gives whether the damaged one may rebuild in the end.
+    fn run(&mut self, seconds: u32) -> bool {
+        (0..seconds).fold(false, |_, _| {
+            self.bench.pass(SECOND);
+            for store in self.sound.clone() {
+                let mut stats = stats(store, store, None, &[]);
+                let Some(inquiry) = self.report(stats.clone()).inquiry else { continue };
+                let (region_id, conf_ver) = (self.region.id.0, self.region.epoch.conf_ver);
+                let quorums = vec![Quorum { region_id, conf_ver, stores: self.keeps_up.clone() }];
+                let proof = Proof {
+                    inquiry: Some(inquiry),
+                    scrubbed_ago_ms: self.scrubbed_ago_ms,
+                    quorums,
+                    ..Proof::default()
+                };
+                stats.soundness.as_mut().unwrap().proof = Some(proof);
+                self.report(stats);
+            }
+            self.report(self.damaged.clone()).may_rebuild
+        })
+    }
+
+    fn server(&mut self) -> &mut Server {
+        self.damaged.soundness.as_mut().unwrap().server.as_mut().unwrap()
+    }
+
+    fn order(&mut self, store: u64) -> Result<(), String> {
+        self.bench.ask(|reply| Change::RebuildStore { store: store.into(), reply }).map_err(|error| error.to_string())
+    }
+
+    fn configure(&mut self, name: &str, value: &str) -> Result<(), CoordinatorError> {
+        let settings = vec![(name.to_owned(), value.to_owned())];
+        self.bench.ask(|reply| Change::Configure { settings, reply })
+    }
+
+    fn state(&self, store: u64) -> StoreState {
+        self.bench.view().store(store.into()).unwrap().record.state
+    }
+
+    #[track_caller]
+    fn shows(&self, store: u64, state: &str, words: &str) {
+        let status = self.bench.view().repair(store.into()).unwrap();
+        assert!(status.state == state && status.detail.contains(words), "{status:?}");
+    }
+
+    /// Store 3 gets the permit, and its server joins as store 4.
+    fn succeed(&mut self) {
+        assert!(self.register(4, 3).is_err(), "the address is taken");
+        assert!(self.run(3));
+        self.register(4, 3).unwrap();
+        assert_eq!(self.state(3), StoreState::Up, "the cluster may need it until its server has let it go");
+        assert!(self.report(stats(4, 3, None, &[3])).replaced.is_empty());
+        assert_eq!(self.state(3), StoreState::Offline);
+    }
+}
+
+#[test]
+fn the_permit_needs_a_fresh_proof_of_a_scrubbed_quorum() {
+    let mut cluster = Cluster::new();
+    cluster.scrubbed_ago_ms = Some(3_600_000);
+    assert!(!cluster.run(3));
+    cluster.shows(3, "scrubbing", "store 1");
+    (cluster.scrubbed_ago_ms, cluster.keeps_up) = (Some(0), vec![1, 3]);
+    assert!(!cluster.run(3));
+    cluster.shows(3, "waiting", "a quorum of whole replicas");
+    cluster.keeps_up.push(2);
+    assert!(cluster.run(2));
+
+    cluster.sound = vec![1];
+    assert!(!cluster.run(6), "the permit does not help while store 2 is silent");
+    assert!(!cluster.run(20));
+    cluster.shows(3, "waiting", "no quorum without it");
+    assert!(cluster.order(3).unwrap_err().contains("no quorum without it"));
+}
+
+#[test]
+fn both_halves_of_a_joint_configuration_need_their_quorum() {
+    use PeerRole::{DemotingVoter, IncomingVoter, Voter};
+    let mut cluster = Cluster::new();
+    cluster.configure("schedule.replica-schedule-limit", "0").unwrap();
+    cluster.register(4, 4).unwrap();
+    cluster.sound.push(4);
+    cluster.run(1);
+    cluster.order(3).unwrap();
+    cluster.set_members(&[(1, Voter), (2, DemotingVoter), (3, Voter), (4, IncomingVoter)]);
+    let region = cluster.region.id;
+    for (keeps_up, may_rebuild) in [(vec![1, 2, 3], false), (vec![1, 3, 4], false), (vec![1, 2, 4], true)] {
+        cluster.keeps_up = keeps_up;
+        let outcomes = (0..3).map(|_| {
+            let _it_may_have_no_operator = cluster.bench.ask(|reply| Request::CancelOperator { region, reply });
+            cluster.run(1)
+        });
+        assert_eq!(outcomes.collect::<Vec<_>>()[2], may_rebuild, "{:?}", cluster.keeps_up);
+    }
+}
+
+#[test]
+fn doubtful_cases_wait_for_an_order() {
+    let cases: [(&str, fn(&mut Cluster)); 6] = [
+        ("last copy", |cluster| cluster.server().has_diverged = true),
+        ("enable-rebuild", |cluster| cluster.configure("schedule.enable-rebuild", "false").unwrap()),
+        ("new address", |cluster| cluster.server().has_moved = true),
+        ("new address", |cluster| cluster.server().address = "elsewhere:1".to_owned()),
+        ("no room", |cluster| (cluster.damaged.available, cluster.damaged.used_size) = (5 * GIB, 5 * GIB)),
+        ("store 4 is damaged too", |cluster| {
+            cluster.register(4, 4).unwrap();
+            cluster.report(StoreStats {
+                soundness: Some(Soundness { damage: damage(), ..Soundness::default() }),
+                ..stats(4, 4, None, &[])
+            });
+        }),
+    ];
+    for (words, prepare) in cases {
+        let mut cluster = Cluster::new();
+        prepare(&mut cluster);
+        assert!(!cluster.run(5), "{words}");
+        cluster.shows(3, "needs-operator", words);
+        assert!(cluster.order(1).unwrap_err().contains("reports no damage"));
+        cluster.order(3).unwrap();
+        cluster.bench.restart();
+        cluster.report_region();
+        assert!(cluster.run(3), "the order outlives its coordinator: {words}");
+    }
+}
+
+#[test]
+fn nothing_is_written_before_the_level_or_for_a_store_that_only_reports() {
+    let mut cluster = Cluster::at_level(level::REBUILD - 1);
+    assert!(!cluster.run(5));
+    cluster.shows(3, "needs-operator", "upgrade finish");
+    assert!(cluster.order(3).is_err() && cluster.configure("schedule.enable-rebuild", "false").is_err());
+
+    let mut cluster = Cluster::new();
+    cluster.register(4, 4).unwrap();
+    cluster.sound.push(4);
+    cluster.damaged.soundness.as_mut().unwrap().server = None;
+    assert!(!cluster.run(5) && cluster.order(3).is_err());
+    assert_eq!(cluster.state(3), StoreState::Up);
+}
+
+#[test]
+fn a_spare_store_takes_the_replicas_unless_it_is_unfit() {
+    for (capacity, state) in [(10 * GIB, "draining"), (100_000 * GIB, "scrubbing")] {
+        let mut cluster = Cluster::new();
+        cluster.scrubbed_ago_ms = None;
+        cluster.register(4, 4).unwrap();
+        cluster.report(StoreStats { capacity, region_count: 0, ..stats(4, 4, None, &[]) });
+        assert!(!cluster.run(4));
+        assert_eq!(cluster.state(3), StoreState::Offline);
+        cluster.shows(3, state, "");
+    }
+}
+
+#[test]
+fn a_damaged_store_gets_no_leader_and_no_replica() {
+    let mut cluster = Cluster::new();
+    cluster.run(1);
+    let region = cluster.region.id;
+    let refusal = |cluster: &mut Cluster, request| {
+        let admin_request = Box::new(request);
+        cluster.bench.ask(|reply| Request::Admin { region, admin_request, reply }).unwrap_err().to_string()
+    };
+    let transfer = placement::AdminRequest::TransferLeader { to: StoreId(3) };
+    assert!(refusal(&mut cluster, transfer).contains("it is damaged"));
+    cluster.set_members(&[(1, PeerRole::Voter), (2, PeerRole::Voter)]);
+    assert!(cluster.bench.view().placement().operator(region).is_none());
+    let obstacles = cluster.bench.view().placement().unplaced();
+    assert!(obstacles.keys().any(|obstacle| obstacle.why().contains("damaged")), "{obstacles:?}");
+}
+
+#[test]
+fn a_shut_store_is_not_connected_and_a_copy_does_not_speak_for_the_original() {
+    let mut cluster = Cluster::new();
+    (cluster.server().is_shut, cluster.server().address) = (true, "elsewhere:1".to_owned());
+    cluster.sound.push(3);
+    assert!(!cluster.run(25) && cluster.bench.view().repair(3.into()).is_none());
+    cluster.sound.pop();
+    assert!(!cluster.run(25));
+    cluster.shows(3, "needs-operator", "may be a copy");
+    assert_eq!(cluster.bench.view().store(3.into()).unwrap().health, StoreHealth::Disconnected);
+}
+
+#[test]
+fn the_old_data_and_the_permit_go_last_and_a_second_rebuild_waits() {
+    let mut cluster = Cluster::new();
+    cluster.succeed();
+    cluster.shows(3, "rebuilding", "as store 4");
+    cluster.bench.pass(30 * SECOND);
+    for store in [1, 2] {
+        cluster.report(stats(store, store, None, &[]));
+    }
+    // A person gives the old store up, while the region still lacks its new replica.
+    cluster.bench.ask(|reply| Change::LoseStore { store: 3.into(), reply }).unwrap();
+    assert!(cluster.report(stats(4, 3, None, &[3])).replaced.is_empty());
+    assert!(cluster.bench.view().repair(4.into()).is_none());
+
+    cluster.set_members(&[1, 2, 4].map(|store| (store, PeerRole::Voter)));
+    assert_eq!(cluster.report(stats(4, 3, None, &[3])).replaced, [3]);
+    cluster.shows(4, "rebuilt", "store 3");
+    cluster.bench.pass(Duration::from_secs(25 * 3600));
+    assert!(cluster.bench.view().repair(4.into()).is_none());
+
+    cluster.damaged = stats(4, 3, damage(), &[]);
+    assert!(!cluster.run(5));
+    cluster.shows(4, "needs-operator", "30 days");
+    cluster.bench.pass(Duration::from_secs(30 * 24 * 3600));
+    assert!(cluster.run(3));
+}
+
+#[test]
+fn the_data_of_a_banned_store_are_kept() {
+    let mut cluster = Cluster::new();
+    cluster.succeed();
+    cluster.bench.ask(|reply| Change::BanStore { store: 3.into(), reply }).unwrap();
+    cluster.set_members(&[1, 2, 4].map(|store| (store, PeerRole::Voter)));
+    assert!(cluster.report(stats(4, 3, None, &[3])).replaced.is_empty());
+    cluster.shows(4, "rebuilt", "store 3");
+}
+
+#[test]
+fn a_store_that_is_mended_gives_the_permit_back() {
+    let mut cluster = Cluster::new();
+    assert!(cluster.run(3));
+    cluster.report(stats(3, 3, None, &[]));
+    assert!(cluster.bench.view().repair(3.into()).is_none() && cluster.register(4, 3).is_err());
+}

@@ -1,0 +1,183 @@
+//! Scenes of a damaged store that is replaced (R5). The checker of each permit is in `world::rebuilds`.
+
+use std::time::Duration;
+
+use engine::{Damage, DamageKind, Disk};
+use metadata::{Change, Reply};
+use types::{PeerRole, StoreId};
+
+use super::stage::{MOMENT, Played, StagedCluster, require};
+use crate::process::starting;
+use crate::simulation::Simulation;
+use crate::world::{World, rebuilds};
+
+/// The longest wait for a step of a repair.
+const BOUND: Duration = Duration::from_secs(120);
+
+/// After so long no proof counts any more.
+const STALE: Duration = Duration::from_secs(7);
+
+/// The damaged node in most scenes, and the node that stands for its new store.
+const DAMAGED: usize = 2;
+const SUCCESSOR: usize = 3;
+
+/// The steps of that node's rebuild, each with the node that its server is then.
+type Step = (&'static str, usize, fn(&World) -> bool);
+const STEPS: [Step; 6] = [
+    ("the coordinator knows of the damage", DAMAGED, |world| state(world, DAMAGED).is_some()),
+    ("the permit is given", DAMAGED, |world| state(world, DAMAGED) == Some("rebuilding")),
+    ("the new store starts", SUCCESSOR, |world| !world.nodes[SUCCESSOR].is_down()),
+    ("the new store runs", SUCCESSOR, |world| world.nodes[SUCCESSOR].running().is_some()),
+    ("a copy begins", SUCCESSOR, |world| peers(world, SUCCESSOR) > 0),
+    ("the old store has no peer", SUCCESSOR, |world| peers(world, DAMAGED) == 0),
+];
+
+fn state(world: &World, node: usize) -> Option<&'static str> {
+    let store = world.nodes[node].store;
+    world.ask_coordinator(move |view| Some(view.repair(store)?.state))?
+}
+
+/// The committed members on a node.
+fn peers(world: &World, node: usize) -> usize {
+    let regions = world.stores_watch.ledger().living_regions();
+    regions.filter(|(_, truth)| truth.replay().descriptor.peer_on(world.nodes[node].store).is_some()).count()
+}
+
+/// Whether each region has three voters on running stores without damage, and no server keeps old data.
+fn is_whole(simulation: &Simulation) -> bool {
+    let world = &simulation.world;
+    let is_sound = |store: StoreId| {
+        let node = &world.nodes[store.0 as usize - 1];
+        node.running().is_some() && node.disk.damage().is_none()
+    };
+    let has_copies = world.stores_watch.ledger().living_regions().all(|(_, truth)| {
+        let peers = &truth.replay().descriptor.peers;
+        peers.len() == 3 && peers.iter().all(|peer| peer.role == PeerRole::Voter && is_sound(peer.store_id))
+    });
+    has_copies && world.rebuilds.set_aside.values().all(Vec::is_empty)
+}
+
+impl StagedCluster<'_> {
+    /// Starts three servers that can rebuild, and writes to both regions.
+    fn open_rebuilding(&mut self) -> Played {
+        self.simulation.world.rebuilds.is_on = true;
+        self.open_hosted()?;
+        self.write_both()
+    }
+
+    fn write_both(&mut self) -> Played {
+        self.put("first").and_then(|()| self.put("second"))
+    }
+
+    /// A store gets the mark of unreadable files, and runs on.
+    fn spoil(&mut self, node: usize) -> Played {
+        let damage = Damage { kind: DamageKind::Unreadable, cause: "a checksum".to_owned() };
+        rebuilds::mark(&mut self.simulation.world, node, &damage);
+        self.restart(node)
+    }
+
+    fn turn_on(&mut self, node: usize) -> Played {
+        self.simulation.world.nodes[node].is_away = false;
+        starting::start(&mut self.simulation.world, node)
+    }
+
+    fn await_world(&mut self, what: &str, is_so: impl Fn(&World) -> bool) -> Played {
+        self.simulation.until(BOUND, what, |simulation| is_so(&simulation.world))
+    }
+
+    fn end_whole(&mut self) -> Played {
+        self.simulation.until(BOUND, "three whole copies", |simulation| is_whole(simulation))?;
+        self.write_both()
+    }
+}
+
+/// The store that leads the coordinator and a region is damaged. The other stores have been scrubbed before.
+pub(super) fn a_damaged_leader_is_rebuilt(stage: &mut StagedCluster<'_>) -> Played {
+    stage.open_rebuilding()?;
+    for node in [1, 2] {
+        stage.simulation.world.run(node, true, |running, _| running.stepper.handle().scrub_within(Duration::ZERO))?;
+        stage.await_world("a scrub ends", |world| {
+            world.nodes[node]
+                .running()
+                .is_some_and(|running| running.stepper.handle().soundness().scrubbed_ago.is_some())
+        })?;
+    }
+    stage.lead("a", 0)?;
+    stage.spoil(0)?;
+    stage.end_whole()?;
+    stage.await_world("the new store has its notice", |world| state(world, SUCCESSOR) == Some("rebuilt"))
+}
+
+/// A fourth store is there, so no server sets data aside.
+pub(super) fn a_damaged_store_has_a_spare(stage: &mut StagedCluster<'_>) -> Played {
+    stage.open_rebuilding()?;
+    stage.join()?;
+    stage.settle()?;
+    stage.spoil(DAMAGED)?;
+    stage.end_whole()?;
+    let loss = stage.simulation.world.nodes[DAMAGED].loss;
+    require(loss.is_none(), "the store must only be drained", loss)
+}
+
+/// A store whose disk has gone back never opens again, and only asks for the permit.
+pub(super) fn a_shut_store_is_rebuilt(stage: &mut StagedCluster<'_>) -> Played {
+    stage.open_rebuilding()?;
+    let world = &stage.simulation.world;
+    let ident = world.nodes[DAMAGED].running().ok_or("scene: the store does not run")?.stepper.handle().ident();
+    stage.turn_off(DAMAGED);
+    let damage = Damage { kind: DamageKind::WentBack, cause: "a lost tail".to_owned() };
+    rebuilds::mark(&mut stage.simulation.world, DAMAGED, &damage);
+    rebuilds::petition(&mut stage.simulation.world, DAMAGED, ident)?;
+    stage.end_whole()
+}
+
+/// The server and the coordinator are killed at each step.
+pub(super) fn a_rebuild_is_killed_at_each_step(stage: &mut StagedCluster<'_>) -> Played {
+    stage.open_rebuilding()?;
+    stage.spoil(DAMAGED)?;
+    for (what, server, is_reached) in STEPS {
+        stage.await_world(what, is_reached)?;
+        // The write of the step is durable by then, or under way.
+        stage.pass(MOMENT / 8)?;
+        let coordinator = stage.simulation.world.coordinator_node();
+        stage.restart(server)?;
+        stage.restart(coordinator)?;
+    }
+    stage.end_whole()
+}
+
+/// At each step the server pauses, and a second store goes off. While the damaged store runs, the cluster needs it.
+pub(super) fn a_second_store_is_lost_at_each_step(stage: &mut StagedCluster<'_>) -> Played {
+    stage.open_rebuilding()?;
+    stage.spoil(DAMAGED)?;
+    for (what, server, is_reached) in STEPS {
+        stage.await_world(what, is_reached)?;
+        stage.turn_off(server);
+        stage.pass(MOMENT)?;
+        stage.turn_off(1);
+        stage.pass(STALE)?;
+        stage.turn_on(server)?;
+        stage.pass(STALE)?;
+        if server == DAMAGED {
+            stage.write_both()?;
+        }
+        stage.turn_on(1)?;
+    }
+    stage.end_whole()
+}
+
+/// Two stores are damaged. Nothing happens until a person orders both rebuilds at once.
+pub(super) fn two_stores_are_damaged(stage: &mut StagedCluster<'_>) -> Played {
+    stage.open_rebuilding()?;
+    stage.spoil(1)?;
+    stage.spoil(2)?;
+    stage.pass(STALE)?;
+    let states = [1, 2].map(|node| state(&stage.simulation.world, node));
+    require(states == [Some("needs-operator"); 2], "both stores must wait for a person", states)?;
+    stage.simulation.world.rebuilds.is_ordered = true;
+    for store in [2, 3].map(StoreId) {
+        let order = Change::RebuildStore { store, reply: Reply::new(drop) };
+        stage.simulation.world.tell_operator(|coordinator| coordinator.request(order))?;
+    }
+    stage.end_whole()
+}

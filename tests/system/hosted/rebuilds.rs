@@ -1,0 +1,122 @@
+//! Servers that replace their damaged stores (R5).
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use serde_json::Value;
+
+use crate::support::wait::until;
+use crate::support::{Cluster, ClusterShape, http, run};
+
+const KEYS: [&str; 6] = ["a", "e", "i", "n", "s", "x"];
+
+async fn start() -> Cluster {
+    let cluster = Cluster::start(ClusterShape::default().hosted()).await;
+    cluster.healthy().await;
+    let client = cluster.raw_client().await;
+    for key in KEYS {
+        client.put(key, key).await.unwrap();
+    }
+    cluster
+}
+
+async fn stores(cluster: &Cluster) -> Result<Vec<Value>, String> {
+    let answer = http::json(&cluster.stores[0].address, "/pd/api/v1/stores").await?;
+    Ok(answer["stores"].as_array().cloned().unwrap_or_default())
+}
+
+/// Waits until the coordinator shows a state of the repair at the last server. Gives that store's id.
+async fn reach(cluster: &Cluster, state: &str, words: &str) -> u64 {
+    until(&format!("the repair is {state}"), async || {
+        let stores = stores(cluster).await?;
+        let is_so = |store: &&Value| {
+            let (repair, address) = (&store["repair"], &store["store"]["address"]);
+            *address == *cluster.stores[2].address
+                && repair["state"] == state
+                && repair["detail"].to_string().contains(words)
+        };
+        stores.iter().find(is_so).and_then(|store| store["store"]["id"].as_u64()).ok_or(format!("{stores:?}"))
+    })
+    .await
+}
+
+/// Waits for the end of a rebuild, and shows that the new store has all keys: the second server is off for the reads.
+async fn end_whole(cluster: &mut Cluster, old: u64) -> u64 {
+    let new = reach(cluster, "rebuilt", &format!("store {old} ")).await;
+    let damaged = cluster.stores[2].data_dir.join("damaged");
+    until("the old data are deleted", async || (!damaged.exists()).then_some(()).ok_or("they stay".to_owned())).await;
+    let stores = stores(cluster).await.unwrap();
+    assert!(
+        stores.len() == 3 && stores.iter().all(|store| store["status"]["region_count"] == KEYS.len()),
+        "{stores:?}"
+    );
+    cluster.stores[1].stop_in_order().await;
+    let client = cluster.raw_client().await;
+    for key in KEYS {
+        let value = until("a read", async || client.get(key).await.map_err(|error| error.to_string())).await;
+        assert_eq!(value.as_deref(), Some(key.as_bytes()));
+    }
+    cluster.restart(1).await;
+    cluster.assert_no_panic();
+    new
+}
+
+fn manifest(engine: &Path) -> PathBuf {
+    engine.join(fs::read_to_string(engine.join("CURRENT")).unwrap().trim())
+}
+
+#[test]
+fn a_running_server_rebuilds_its_store_and_the_second_time_waits_for_an_order() {
+    run(async {
+        let mut cluster = start().await;
+        let old = cluster.store_id(2).await;
+        let dir = cluster.stores[2].data_dir.clone();
+        cluster.stores[2].stop_in_order().await;
+        fs::write(dir.join("DAMAGED"), "unreadable\n12.sst\n").unwrap();
+        cluster.stores[2].start();
+        let new = end_whole(&mut cluster, old).await;
+        assert!(cluster.stores[2].ended().is_none(), "one process has done it all");
+
+        // A store whose disk has gone back opens no engine.
+        cluster.stores[2].kill();
+        fs::write(dir.join("DAMAGED"), "went-back\na lost tail\n").unwrap();
+        cluster.stores[2].start();
+        assert_eq!(reach(&cluster, "needs-operator", "30 days").await, new);
+        let (status, reason) = cluster.stores[2].get("/readyz").await.unwrap();
+        assert!(status != 200 && reason.contains("a lost tail"), "{reason}");
+        until("the order is taken", async || cluster.ctl(&["store", "rebuild", &new.to_string()])).await;
+        end_whole(&mut cluster, new).await;
+    });
+}
+
+#[test]
+fn a_store_that_does_not_open_is_rebuilt_by_its_next_starts() {
+    run(async {
+        let mut cluster = start().await;
+        let old = cluster.store_id(2).await;
+        let dir = cluster.stores[2].data_dir.clone();
+        until("the store has the level", async || {
+            let role = fs::read_to_string(dir.join("ROLE")).unwrap();
+            role.contains("level").then_some(()).ok_or(role)
+        })
+        .await;
+        cluster.stores[2].stop_in_order().await;
+        let file = manifest(&dir.join("log"));
+        let mut bytes = fs::read(&file).unwrap();
+        bytes[20] ^= 1;
+        fs::write(&file, bytes).unwrap();
+        cluster.stores[2].start();
+        let ended = cluster.stores[2].end().await;
+        assert!(ended.status.code() == Some(1) && ended.log.contains("start the server again"), "{}", ended.log);
+
+        // The new store gets no replica, so the old data must stay, also through a kill.
+        cluster.ctl(&["config", "set", "replica-schedule-limit", "0"]).unwrap();
+        cluster.stores[2].start();
+        reach(&cluster, "rebuilding", "has joined").await;
+        cluster.stores[2].kill();
+        assert!(manifest(&dir.join(format!("damaged/{old}/log"))).exists());
+        cluster.stores[2].start();
+        cluster.ctl(&["config", "set", "replica-schedule-limit", "64"]).unwrap();
+        end_whole(&mut cluster, old).await;
+    });
+}
