@@ -36,7 +36,9 @@ pub(crate) fn petitioner(dir: &Path) -> Option<Identity> {
 fn server(dir: &Path, identity: &Identity, address: &str) -> Server {
     let has_moved = identity.address != address;
     let has_diverged = !damaged::diverged(dir).is_empty();
-    Server { address: address.to_owned(), has_moved, has_diverged, is_shut: false, set_aside: damaged::stores(dir) }
+    let mut set_aside = damaged::stores(dir);
+    set_aside.retain(|store| !damaged::is_foreign(dir, *store, identity.ident.cluster));
+    Server { address: address.to_owned(), has_moved, has_diverged, is_shut: false, set_aside }
 }
 
 /// The steps of a rebuild during which no engine is open. They block on the disk.

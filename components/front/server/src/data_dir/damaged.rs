@@ -8,7 +8,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use types::StoreId;
+use types::{ClusterId, StoreId};
 
 use super::identity::{self, Identity};
 
@@ -79,6 +79,11 @@ pub(crate) fn stores(dir: &Path) -> Vec<u64> {
     folders.filter_map(|folder| folder.file_name().to_str()?.parse().ok()).collect()
 }
 
+/// Whether kept data are those of another cluster, whose ids mean nothing in this one.
+pub(crate) fn is_foreign(dir: &Path, store: u64, cluster: ClusterId) -> bool {
+    Identity::read(&dir.join(FOLDER).join(store.to_string())).is_some_and(|old| old.ident.cluster != cluster)
+}
+
 /// Deletes the data of a store that the cluster has replaced.
 pub(crate) fn delete(dir: &Path, store: u64) -> io::Result<()> {
     fs::remove_dir_all(dir.join(FOLDER).join(store.to_string()))?;
@@ -120,6 +125,7 @@ mod tests {
             finish(dir, identity.ident.store).unwrap();
             assert_eq!((has_begun(dir), stores(dir)), (false, vec![2]));
             assert!(ENTRIES.iter().all(|name| !dir.join(name).exists()) && dir.join("damaged/2/state/1.sst").exists());
+            assert_eq!([1, 9].map(|cluster| is_foreign(dir, 2, cluster.into())), [false, true]);
             delete(dir, 2).unwrap();
             let left: Vec<_> = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name()).collect();
             assert_eq!(left, ["POLICY"]);
