@@ -118,7 +118,7 @@ chaos: setup ## disturb clusters of real processes for MINUTES=10 with fresh see
 	@$(call long_tests,system::chaos:: $(if $(CHAOS_NETWORK),,system::moves::three_stores_become_five),CHAOS_MINUTES=$(MINUTES))
 
 # The clients of these tests never pause, so each test needs the machine.
-FULL_LOAD := $(addprefix system::,moves:: hosted::clients:: backups:: embedding:: bank:: jobs:: overload:: slow_disks:: recovery::two_of_three rights::bench::) \
+FULL_LOAD := $(addprefix system::,moves:: hosted::clients:: backups:: embedding:: bank:: jobs:: overload:: slow_disks:: flipped_bits:: recovery::two_of_three rights::bench::) \
   regions_split_and_move while_stores_are_killed a_transaction_of_100_mb thirty_members
 # These mostly wait, or only compute.
 LIGHT := $(addprefix system::,diagnosis:: recovery::manual:: recovery::a_ recovery::three_of_five rights::policy:: rights::ctl:: rights::etcd_changes:: \

@@ -327,6 +327,22 @@ groups:
           runbook: docs/alerts.md#a-disk-fills-up
           runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-disk-fills-up"
 
+      - alert: RaftyardStoreDamaged
+        expr: sum by (cluster) (raftyard_health_problems{kind="store-damaged"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Run `raftyard ctl health`: it names a damaged store, and what its rebuild waits for. Check that disk."
+          runbook: docs/alerts.md#a-store-is-damaged
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-store-is-damaged"
+      - alert: RaftyardDataAtRisk
+        expr: sum by (cluster) (raftyard_health_problems{kind=~"no-whole-replica|history-diverged"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Keep all data directories, and run `raftyard ctl health`: no repair can tell the right data of some keys."
+          runbook: docs/alerts.md#a-store-is-damaged
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-store-is-damaged"
       - alert: RaftyardReplicasDiffer
         expr: increase(raftyard_inconsistent_regions_total[1d]) > 0
         labels: {severity: critical}

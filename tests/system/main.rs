@@ -19,6 +19,7 @@ mod etcd;
 mod expiry;
 mod failpoints;
 mod faults;
+mod flipped_bits;
 mod full_disk;
 mod hosted;
 mod hostile;

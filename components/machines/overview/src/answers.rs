@@ -222,6 +222,12 @@ pub struct StoreNow {
     /// Only a store with streams of watches tells it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub watches: Option<Watches>,
+    /// Only a store with a file that it cannot read tells it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub damage: Option<Damage>,
+    /// Why the scrub cannot check a file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scrub_error: Option<String>,
     /// Only a store with much garbage in blob files tells it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub blob_garbage: Option<BlobGarbage>,
@@ -229,6 +235,18 @@ pub struct StoreNow {
     /// with TTL.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expiry: Option<Expiry>,
+}
+
+/// What a store cannot read.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct Damage {
+    /// The error. It names the file, as a rule.
+    pub cause: String,
+    /// Whether the store has confirmed the damage, and recorded it.
+    pub is_lasting: bool,
+    /// The regions that may have keys in the bad files.
+    pub regions: BTreeSet<u64>,
 }
 
 /// How raw keys expire at a store.
@@ -291,6 +309,8 @@ pub struct Vitals {
     pub lagging: BTreeSet<u64>,
     /// The store's voter follows, and has applied nothing for long.
     pub behind: BTreeSet<u64>,
+    /// The store's replica has other committed entries than its leader, and is silent.
+    pub diverged: BTreeSet<u64>,
     /// The store has known no leader for long.
     pub leaderless: BTreeSet<u64>,
     /// For how long each store has been silent that shares a region with this one; zero for a store that is not missed.

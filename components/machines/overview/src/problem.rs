@@ -6,6 +6,7 @@ mod balance;
 mod clients;
 mod collection;
 mod coordinator;
+mod damage;
 mod expiry;
 mod isolation;
 mod outage;
@@ -74,8 +75,14 @@ kinds! {
     RegionsStalled = "regions-stalled",
     /// Clients find no region for some keys.
     NoRegion = "no-region",
+    /// A replica has other committed entries than its leader.
+    HistoryDiverged = "history-diverged",
+    /// No voter of a region can read all of its keys.
+    NoWholeReplica = "no-whole-replica",
     /// Replicas that should be the same are not.
     ReplicasDiffer = "replicas-differ",
+    /// A store cannot read a file, or its disk has lost synced writes.
+    StoreDamaged = "store-damaged",
     /// A store takes no writes.
     DiskFull = "disk-full",
     /// A store is silent, or said to be.
@@ -212,6 +219,7 @@ impl Problem {
 pub(crate) fn find(poll: &Poll, summary: &RegionSummary, unix_ms: u64) -> Vec<Problem> {
     let mut problems = regions::find(poll, summary);
     problems.extend(stores::find(poll, unix_ms));
+    problems.extend(damage::find(poll));
     problems.extend(repairs::find(poll));
     problems.extend(balance::find(poll));
     problems.extend(collection::find(poll, summary, unix_ms));
@@ -238,6 +246,7 @@ pub(crate) fn find(poll: &Poll, summary: &RegionSummary, unix_ms: u64) -> Vec<Pr
 pub(crate) fn notices(poll: &Poll) -> Vec<String> {
     balance::notices(&poll.balance)
         .into_iter()
+        .chain(damage::notices(poll))
         .chain(collection::notice(poll))
         .chain(timestamps::notice(poll))
         .chain(watches::notice(poll))

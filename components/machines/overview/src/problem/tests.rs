@@ -402,6 +402,48 @@ fn expiry_that_is_behind_and_its_clocks_are_warnings() {
 }
 
 #[test]
+fn a_damaged_store_is_named_with_its_next_step() {
+    let text = |is_lasting: bool, repair: Value| {
+        let mut poll = proven();
+        let damage = json!({ "cause": "bad 000012.sst", "is_lasting": is_lasting, "regions": [9] });
+        poll.probes.answers.get_mut(&StoreId(3)).unwrap().damage = serde_json::from_value(damage).unwrap();
+        poll.stores[2].repair = serde_json::from_value(repair).unwrap();
+        let [problem] = &find(&poll)[..] else { panic!("one problem") };
+        assert!(problem.kind == Kind::StoreDamaged && problem.is_critical && problem.region_ids == [9]);
+        problem.text.clone()
+    };
+    assert!(text(false, Value::Null).starts_with("Store 3 cannot read its data in region 9: bad 000012.sst. It tries"));
+    assert!(text(true, Value::Null).contains("replace it"));
+    let repair = json!({ "cause": "bad 000012.sst", "state": "scrubbing", "detail": "It waits." });
+    assert_eq!(text(true, repair), "Store 3 is damaged in region 9: bad 000012.sst. It waits.");
+
+    let mut poll = proven();
+    poll.stores[2].repair = serde_json::from_value(json!({ "state": "rebuilt", "detail": "It is new." })).unwrap();
+    assert_eq!((kinds(&poll), super::notices(&poll)), (vec![], vec!["It is new.".to_owned()]));
+    poll.probes.answers.get_mut(&StoreId(1)).unwrap().scrub_error = Some("no space".to_owned());
+    assert_eq!(kinds(&poll), [Kind::NotChecked]);
+}
+
+#[test]
+fn keys_without_a_whole_replica_or_with_two_histories_are_named() {
+    let mut poll = proven();
+    for (store, regions) in [(1, vec![7, 9]), (2, vec![7, 9]), (3, vec![9])] {
+        let damage = serde_json::from_value(json!({ "cause": "bad", "regions": regions })).unwrap();
+        poll.probes.answers.get_mut(&StoreId(store)).unwrap().damage = damage;
+    }
+    let first = find(&poll).remove(0);
+    assert!(first.text.starts_with("Region 9, between 6D (hex) and the last key, has no whole replica"), "{first:?}");
+    assert_eq!((first.kind, first.region_ids), (Kind::NoWholeReplica, vec![9]));
+
+    for (region, start) in [(7, "Region 7, between the first key and 6D (hex), has two"), (2, "Region 2 has two")] {
+        let mut poll = proven();
+        vitals(&mut poll, 3).diverged = [region].into();
+        let [problem] = &find(&poll)[..] else { panic!("one problem") };
+        assert!(problem.kind == Kind::HistoryDiverged && problem.store_ids == [3] && problem.text.starts_with(start));
+    }
+}
+
+#[test]
 fn disks_that_are_slow_or_hang_are_named() {
     let mut poll = proven();
     vitals(&mut poll, 1).log_write_ms = 280;

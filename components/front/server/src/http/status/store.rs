@@ -5,11 +5,11 @@ use std::time::Duration;
 use engine::BlobObstacle;
 use futures::future::{BoxFuture, FutureExt};
 use observe::Registry;
-use overview::answers::{BlobGarbage, Expiry, Snapshot, StoreNow, StoreRegion, Vitals};
+use overview::answers::{BlobGarbage, Damage, Expiry, Snapshot, StoreNow, StoreRegion, Vitals};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use services::kv::moves::inspect;
-use store::{ExpiryStatus, RegionProblem, StoreHandle, StoreState, TtlState};
+use store::{ExpiryStatus, RegionProblem, Soundness, StoreHandle, StoreState, TtlState};
 use types::RegionId;
 
 use super::collection::CollectionStatus;
@@ -75,6 +75,12 @@ fn shown_garbage((garbage, stuck_for): (engine::BlobGarbage, Duration)) -> BlobG
     BlobGarbage { bytes: garbage.bytes, stuck_seconds: stuck_for.as_secs(), obstacle }
 }
 
+fn shown_damage(Soundness { damage, unreadable, cause, .. }: Soundness) -> Option<Damage> {
+    let is_lasting = damage.is_some();
+    let cause = damage.map(|damage| damage.cause).or(cause)?;
+    Some(Damage { cause, is_lasting, regions: unreadable.iter().map(|region| region.0).collect() })
+}
+
 fn shown_expiry(ExpiryStatus { state, lag, clock_offset_ms }: ExpiryStatus) -> Option<Expiry> {
     let (state, waits_for) = match state {
         TtlState::Off => return None,
@@ -110,6 +116,7 @@ impl StatusSource for StoreStatus {
             stalled: ids(RegionProblem::Stalled),
             lagging: ids(RegionProblem::Lagging),
             behind: ids(RegionProblem::Behind),
+            diverged: ids(RegionProblem::Diverged),
             leaderless: self.store.leaderless().iter().map(|region| region.0).collect(),
             silence_ms: vitals
                 .neighbours
@@ -125,6 +132,7 @@ impl StatusSource for StoreStatus {
 
     fn status(&self) -> Value {
         let (ident, counts, leaderless) = (self.store.ident(), self.store.user_counts(), self.store.leaderless());
+        let soundness = self.store.soundness();
         json!(StoreNow {
             version: self.version.to_owned(),
             cluster_id: ident.cluster.0,
@@ -141,6 +149,8 @@ impl StatusSource for StoreStatus {
             differing_regions: self.differing.findings().iter().map(differing::shown).collect(),
             collection: self.watchers.as_ref().and_then(|watchers| watchers.collection.as_ref()?.now()),
             watches: self.watchers.as_ref().and_then(|watchers| watchers.collection.as_ref()?.watches()),
+            scrub_error: soundness.scrub_error.clone(),
+            damage: shown_damage(soundness),
             blob_garbage: self.store.blob_garbage().map(shown_garbage),
             expiry: shown_expiry(self.store.expiry()),
             ..StoreNow::default()

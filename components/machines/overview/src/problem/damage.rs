@@ -1,0 +1,108 @@
+//! Stores with damaged disks, and the keys that have no whole replica left (R1 to R6).
+
+use std::collections::BTreeSet;
+
+use types::StoreId;
+use types::range::HexKey;
+
+use super::{Kind, Problem, agree, capital, name};
+use crate::answers::{Region, Store};
+use crate::poll::Poll;
+
+/// The state of a store that has taken the place of a damaged one.
+const REBUILT: &str = "rebuilt";
+
+pub(super) fn find(poll: &Poll) -> Vec<Problem> {
+    let stores = poll.stores.iter().flat_map(|store| [damaged(poll, store), unscrubbed(poll, store.id())]);
+    stores.chain([without_whole_replica(poll), diverged(poll)]).flatten().collect()
+}
+
+pub(super) fn notices(poll: &Poll) -> impl Iterator<Item = String> {
+    let repairs = poll.stores.iter().filter_map(|store| store.repair.as_ref());
+    repairs.filter(|repair| repair.state == REBUILT).map(|repair| repair.detail.clone())
+}
+
+fn unreadable(poll: &Poll, store: StoreId) -> Option<&BTreeSet<u64>> {
+    Some(&poll.probes.answers.get(&store)?.damage.as_ref()?.regions)
+}
+
+/// The store knows of the damage first. The coordinator knows of it also while the store is down.
+fn damaged(poll: &Poll, store: &Store) -> Option<Problem> {
+    let id = store.id();
+    let own = poll.probes.answers.get(&id).and_then(|now| now.damage.as_ref());
+    let repair = store.repair.as_ref().filter(|repair| repair.state != REBUILT);
+    let cause = repair.map(|repair| &repair.cause).or(own.map(|own| &own.cause))?;
+    let regions = unreadable(poll, id).cloned().unwrap_or_default();
+    let of = if regions.is_empty() { String::new() } else { format!(" in {}", name("region", &regions)) };
+    let (is, next) = match repair {
+        Some(repair) => ("is damaged", repair.detail.as_str()),
+        None if own.is_some_and(|own| own.is_lasting) => (
+            "is damaged",
+            "Keep its data, and replace it: see \"A store's disk is damaged or lost\" in docs/failures.md.",
+        ),
+        None => ("cannot read its data", "It tries again. Look at its disk, and at its limit of open files."),
+    };
+    let text = format!("Store {id} {is}{of}: {}. {next}", cause.trim_end_matches('.'));
+    Some(Problem::of_store(Kind::StoreDamaged, id, text).of_regions(&regions))
+}
+
+fn unscrubbed(poll: &Poll, store: StoreId) -> Option<Problem> {
+    let cause = poll.probes.answers.get(&store)?.scrub_error.as_ref()?;
+    let text =
+        format!("Store {store} cannot check its files for damage: {cause}. Its disk needs some free space for that.");
+    Some(Problem::of_store(Kind::NotChecked, store, text))
+}
+
+/// One problem for some regions. It names their keys, from the first region's to the last one's.
+fn of_keys<'a>(
+    kind: Kind,
+    regions: impl Iterator<Item = &'a Region>,
+    rest: impl FnOnce(&BTreeSet<u64>) -> String,
+) -> Option<Problem> {
+    let regions: Vec<&Region> = regions.collect();
+    let ids = regions.iter().map(|region| region.id).collect();
+    let key = |key: &[u8], end: &str| {
+        if key.is_empty() { format!("the {end} key") } else { format!("{} (hex)", HexKey(key)) }
+    };
+    let (from, to) = (key(&regions.first()?.start_key.0, "first"), key(&regions.last()?.end_key.0, "last"));
+    let text = format!("{}, between {from} and {to}, {}", capital(&name("region", &ids)), rest(&ids));
+    Some(Problem::new(kind, text).of_regions(&ids))
+}
+
+fn without_whole_replica(poll: &Poll) -> Option<Problem> {
+    let is_lost = |region: &&Region| {
+        let is_damaged = |store| unreadable(poll, StoreId(store)).is_some_and(|regions| regions.contains(&region.id));
+        let mut voters = region.peers.iter().filter(|peer| !peer.is("learner")).peekable();
+        voters.peek().is_some() && voters.all(|peer| is_damaged(peer.store_id))
+    };
+    of_keys(Kind::NoWholeReplica, poll.regions.iter().filter(is_lost), |ids| {
+        format!(
+            "{} no whole replica: some keys may not be read. Keep all data directories. If the disks do not recover, \
+             restore a backup into a new cluster with `raftyard ctl backup restore`.",
+            agree(ids, "has", "have")
+        )
+    })
+}
+
+fn diverged(poll: &Poll) -> Option<Problem> {
+    let silent = poll.probes.all_vitals().filter(|(_, vitals)| !vitals.diverged.is_empty());
+    let (mut stores, mut ids) = (BTreeSet::new(), BTreeSet::new());
+    for (store, vitals) in silent {
+        stores.insert(store.0);
+        ids.extend(&vitals.diverged);
+    }
+    let rest = |ids: &BTreeSet<u64>| {
+        format!(
+            "{} two histories: {} committed entries that the leader lacks, and {} silent. Disks have gone back, so \
+             writes are lost on one side. Keep all data directories, and choose a side or restore a backup: see \
+             \"Two histories\" in docs/reference/failures.md.",
+            agree(ids, "has", "have"),
+            format_args!("{} {}", name("store", &stores), agree(&stores, "holds", "hold")),
+            agree(&stores, "is", "are"),
+        )
+    };
+    let known = of_keys(Kind::HistoryDiverged, poll.regions.iter().filter(|region| ids.contains(&region.id)), rest);
+    // The coordinator lists neither the system region, nor a region that only the other history has.
+    let unknown = || Problem::new(Kind::HistoryDiverged, format!("{} {}", capital(&name("region", &ids)), rest(&ids)));
+    (!ids.is_empty()).then(|| known.unwrap_or_else(unknown).of_regions(&ids).of_stores(&stores))
+}
