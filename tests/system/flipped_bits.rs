@@ -1,4 +1,4 @@
-//! A bit flips in a random file of one server, while a bank works (R1 to R6). No client gets a wrong value, and the
+//! A bit flips in a random file of one server, while a bank works (H1 to H6). No client gets a wrong value, and the
 //! cluster returns to three whole copies. `make test-long` plays twenty rounds, each with its own seed and cluster.
 
 use std::cell::{Cell, RefCell};

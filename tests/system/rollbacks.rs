@@ -1,4 +1,4 @@
-//! A store whose disk has lost synced writes stops, says why, and stays out (R3).
+//! A store whose disk has lost synced writes stops, says why, and stays out (H3).
 
 use std::fs::{self, File};
 use std::path::PathBuf;

@@ -195,7 +195,7 @@ fn seeds_of_two_clusters_and_a_copied_directory_are_refused() {
         refuses(&mut copy, &["--single"], "RY-HOSTED-012").await;
         first.ready().await;
 
-        // The verdict lasts: the copy does not take the place of an original that is off (R7).
+        // The verdict lasts: the copy does not take the place of an original that is off (H7).
         first.kill();
         copy.start_once_with(&["--single"]);
         let ended = copy.end().await;

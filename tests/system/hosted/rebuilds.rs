@@ -1,4 +1,4 @@
-//! Servers that replace their damaged stores (R5).
+//! Servers that replace their damaged stores (H5).
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,11 +1,11 @@
-//! Lasting damage of a store's disk, as the file `DAMAGED` of its data directory records it (R2, R3).
+//! Lasting damage of a store's disk, as the file `DAMAGED` of its data directory records it (H2, H3).
 
 /// What is wrong with a disk. A later kind is worse, and replaces an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DamageKind {
-    /// A file cannot be read. The store still votes, and serves what it can (R2).
+    /// A file cannot be read. The store still votes, and serves what it can (H2).
     Unreadable,
-    /// The disk has lost synced writes, and perhaps votes with them. The store never speaks under its id again (R3).
+    /// The disk has lost synced writes, and perhaps votes with them. The store never speaks under its id again (H3).
     WentBack,
 }
 

@@ -1,4 +1,4 @@
-//! The finished files of an engine, for the scrub (R2, R6).
+//! The finished files of an engine, for the scrub (H2, H6).
 
 use types::KeyRange;
 

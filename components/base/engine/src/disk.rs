@@ -51,7 +51,7 @@ pub trait Disk: Send + Sync + 'static {
         false
     }
 
-    /// Marks a peer durably as one whose history differs from its leader's (R4). Only a person removes the mark.
+    /// Marks a peer durably as one whose history differs from its leader's (H4). Only a person removes the mark.
     ///
     /// # Errors
     /// The file system's.
@@ -78,7 +78,7 @@ pub trait Disk: Send + Sync + 'static {
         Ok(())
     }
 
-    /// The name of the last file that the scrub has read; empty between two passes (R6).
+    /// The name of the last file that the scrub has read; empty between two passes (H6).
     fn scrub_cursor(&self) -> String {
         String::new()
     }

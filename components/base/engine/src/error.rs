@@ -1,5 +1,5 @@
 //! Engine errors. They are fatal to the store that meets them, except [`EngineError::Busy`],
-//! [`EngineError::Unfinished`], and a failed read that another replica can answer (R1).
+//! [`EngineError::Unfinished`], and a failed read that another replica can answer (H1).
 
 use std::path::PathBuf;
 

@@ -460,7 +460,7 @@ pub trait StateEngine: StateRead + 'static {
         Ok(0)
     }
 
-    /// The engine's files, if it has any (R6).
+    /// The engine's files, if it has any (H6).
     fn data_files(&self) -> Option<&dyn crate::DataFiles> {
         None
     }

@@ -4,7 +4,7 @@
 pub const HISTORY: u32 = 1;
 /// Each store judges by the policy (J5).
 pub const RIGHTS: u32 = 1;
-/// A damaged store rebuilds itself (R5).
+/// A damaged store rebuilds itself (H5).
 pub const REBUILD: u32 = 2;
 /// The level of this program.
 pub const NEWEST: u32 = REBUILD;

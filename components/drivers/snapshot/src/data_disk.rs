@@ -19,10 +19,10 @@ const NAME: &str = "RESERVE";
 /// The mark of a banned store. The file is empty, so a full disk takes it too.
 const BANNED: &str = "BANNED";
 
-/// The record of lasting damage (R2, R3).
+/// The record of lasting damage (H2, H3).
 const DAMAGED: &str = "DAMAGED";
 
-/// The place at which the scrub goes on after a restart (R6).
+/// The place at which the scrub goes on after a restart (H6).
 const SCRUB: &str = "SCRUB";
 
 /// What a block counts in a file's metadata, however large the file system's own blocks are.
@@ -61,7 +61,7 @@ fn space_of(found: &StatVfs) -> Option<DiskSpace> {
 }
 
 /// Gives an empty file real blocks. Where the file system has no call for that, the blocks are written.
-/// The mark of a peer with another history than its leader (R4). It is empty too.
+/// The mark of a peer with another history than its leader (H4). It is empty too.
 fn diverged(region: RegionId, peer: PeerId) -> String {
     format!("DIVERGED-{region}-{peer}")
 }

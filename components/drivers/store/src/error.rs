@@ -53,7 +53,7 @@ pub enum StoreError {
         /// The store.
         store: StoreId,
     },
-    /// The disk has lost synced writes, and perhaps votes with them (R3).
+    /// The disk has lost synced writes, and perhaps votes with them (H3).
     #[error(
         "the disk of store {store} has gone back: {cause}. The disk has lost synced writes, or holds an old copy of the data \
          directory. The store may have forgotten votes, so it never runs under this id again: keep the directory until the \

@@ -10,7 +10,7 @@
 //! - **The split checker** splits regions that are too large or too busy, if the store leads them. It also frees the
 //!   space of deleted data and log entries.
 //! - **Upkeep** watches the flush watermark, deletes unnecessary log entries (D3, D5), and watches the disk (D18).
-//! - **The scrubber** reads files again after a failed read, and all files once in a while (R2, R6).
+//! - **The scrubber** reads files again after a failed read, and all files once in a while (H2, H6).
 //! - **The lifecycle** does what no raft log can replay: it creates peers for messages, installs snapshots and removes
 //!   peers (D6, D7, D9, D10, D11). It also creates the first peers of the system region (C2).
 //! - **The snapshot worker** builds snapshots and hashes regions, apart from the pollers. In a store with threads it

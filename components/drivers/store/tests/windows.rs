@@ -1,4 +1,4 @@
-//! A returning store gets its backlog once, within one window for all regions (R8).
+//! A returning store gets its backlog once, within one window for all regions (H8).
 
 use std::collections::BTreeMap;
 

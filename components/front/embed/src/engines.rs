@@ -44,7 +44,7 @@ pub fn open_for(
     store::make_room(&disk, logger);
     let disk_bytes = disk.space().map_or(u64::MAX, |space| space.capacity);
     RocksStateEngine::check(&data_dir.join("state"))?;
-    // RocksDB begins to compact while it opens, and would meet the damage at each start (R2).
+    // RocksDB begins to compact while it opens, and would meet the damage at each start (H2).
     let holds_compactions = disk.damage().is_some();
     let log = LogEngineConfig { holds_compactions, ..log.for_disk(disk_bytes) };
     let log = RocksLogEngine::open(&data_dir.join("log"), &log, logger.clone())?;

@@ -237,7 +237,7 @@ fn copy(from: &std::path::Path, to: &std::path::Path) {
     }
 }
 
-/// R3: the old copy has the same instance id, so only the position of its log shows what it is.
+/// H3: the old copy has the same instance id, so only the position of its log shows what it is.
 #[test]
 fn a_member_on_an_old_copy_of_its_directory_stops_for_good() {
     let mut members = Members::start(quick);

@@ -133,7 +133,7 @@ pub enum NodeError {
         /// The store.
         store: StoreId,
     },
-    /// Another process has run for longer as this store (R7).
+    /// Another process has run for longer as this store (H7).
     #[error(
         "{data_dir} is a copy: {proof}. Empty this directory, and the server joins as a new store. If it is the original, \
          stop the other server for good, and delete the file COPY here"
@@ -144,10 +144,10 @@ pub enum NodeError {
         /// Which store runs where.
         proof: String,
     },
-    /// Damage keeps the store from opening, and its next start asks for a rebuild (R5).
+    /// Damage keeps the store from opening, and its next start asks for a rebuild (H5).
     #[error("{0}. Or start the server again: it then rebuilds the store, as soon as no region needs it")]
     Damaged(Box<NodeError>),
-    /// The store ends, because its server has the permit (R5).
+    /// The store ends, because its server has the permit (H5).
     #[error("the store is damaged, and its server now rebuilds it")]
     Rebuilds,
 }

@@ -38,7 +38,7 @@ pub struct LogEngineConfig {
     /// threads, as large as the largest of their settings. With 2 a single compaction holds all others up, those of the
     /// other engine, too.
     pub background_jobs: u32,
-    /// No setting: whether the engine opens without compactions, because its store is damaged (R2).
+    /// No setting: whether the engine opens without compactions, because its store is damaged (H2).
     #[serde(skip)]
     pub holds_compactions: bool,
 }
@@ -72,7 +72,7 @@ pub struct StateEngineConfig {
     pub format_version: u8,
     /// In format 2, values of `default` with at least so many bytes lie in blob files. Zero for none.
     pub min_blob_bytes: u64,
-    /// No setting: whether the engine opens without compactions, because its store is damaged (R2).
+    /// No setting: whether the engine opens without compactions, because its store is damaged (H2).
     #[serde(skip)]
     pub holds_compactions: bool,
 }

@@ -70,13 +70,13 @@ pub trait Receiver: Send + Sync + 'static {
     /// A store has refused a stream, because it has banned this store. May block.
     fn banned_by(&self, _: StoreId) {}
 
-    /// What this store has last heard of another store's log (R3).
+    /// What this store has last heard of another store's log (H3).
     fn position_of(&self, _: StoreId) -> Option<Position> {
         None
     }
 
     /// Takes what another store has last heard of this store's log, before any message passes between the two. False if
-    /// this store's disk has gone back (R3). May block.
+    /// this store's disk has gone back (H3). May block.
     fn check_position(&self, _by: StoreId, _: &Position) -> bool {
         true
     }

@@ -108,13 +108,13 @@ impl TransportContext {
         self.own_features() & self.features.read().get(&store).unwrap_or(&wire::LIVENESS) & wire::LIVENESS != 0
     }
 
-    /// What a Hello or a Welcome tells a store about its own log (R3).
+    /// What a Hello or a Welcome tells a store about its own log (H3).
     pub(crate) fn heard_of(&self, store: StoreId) -> Option<Position> {
         self.collaborators.receiver.position_of(store).map(signals::encode_position)
     }
 
     /// Has both disks checked, on a thread that may block: the other store's by its instance (D14), and this store's by
-    /// what the other has heard of it (R3).
+    /// what the other has heard of it (H3).
     pub(crate) async fn check_disks(
         &self,
         store: StoreId,

@@ -11,7 +11,7 @@
 //! A stream begins with a Hello: cluster, sender, receiver, and the sender's instance. The receiver refuses a stream
 //! that is not meant for it, with the reason. Otherwise it answers a Welcome with its own instance. Both sides check
 //! the other's instance (D14) before they accept a message. Each also hears how far its own log had come, and stops if
-//! its disk has gone back since (R3).
+//! its disk has gone back since (H3).
 //!
 //! Invariants:
 //! - Delivery is not reliable and need not be, because raft sends again. A full queue or a broken stream drops

@@ -188,7 +188,7 @@ async fn garbage_at_the_port_hurts_nobody() {
     eventually("a message arrives", || b.inbox.numbers() == [9]).await;
 }
 
-/// R3: the store hears of its position in the Hello or in the Welcome, whichever side connects.
+/// H3: the store hears of its position in the Hello or in the Welcome, whichever side connects.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_message_passes_to_or_from_a_disk_that_has_gone_back() {
     for (from, to) in [(0, 1), (1, 0)] {

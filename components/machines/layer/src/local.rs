@@ -49,7 +49,7 @@ pub trait Local: Send + Sync {
     fn snapshot(&self) -> Option<Arc<dyn StateRead>>;
 
     /// Tells the store that a read of such a snapshot has failed. True if a file is the cause: the store then gives
-    /// these keys to other leaders, so the request is worth another try (R1).
+    /// these keys to other leaders, so the request is worth another try (H1).
     fn report_unreadable(&self, _keys: &KeyRange, _error: &engine::EngineError) -> bool {
         false
     }

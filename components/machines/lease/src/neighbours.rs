@@ -137,7 +137,7 @@ impl Neighbours {
         self.life
     }
 
-    /// The windows for catch-ups to the neighbours (R8).
+    /// The windows for catch-ups to the neighbours (H8).
     pub fn windows(&self) -> &Arc<Windows> {
         &self.windows
     }

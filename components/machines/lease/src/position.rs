@@ -1,4 +1,4 @@
-//! Finds a disk that has gone back, by what the other stores remember of its log (R3).
+//! Finds a disk that has gone back, by what the other stores remember of its log (H3).
 //!
 //! Each heartbeat tells how far the sender's log is on disk. That number never falls on a sound disk, also across
 //! restarts. A store that opens a connection first tells the other one what it has last heard from it. The other store

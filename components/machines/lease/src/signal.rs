@@ -45,9 +45,9 @@ pub struct LivenessHeartbeat {
     pub questions: Vec<Question>,
     /// The sender's broken links.
     pub reach: Reach,
-    /// How far the sender's log is on disk (R3). Zero from an earlier release.
+    /// How far the sender's log is on disk (H3). Zero from an earlier release.
     pub synced_to: u64,
-    /// How many bytes of catch-ups the receiver may have on their way to the sender (R8). Zero from an earlier release.
+    /// How many bytes of catch-ups the receiver may have on their way to the sender (H8). Zero from an earlier release.
     pub window_bytes: u64,
 }
 

@@ -1,4 +1,4 @@
-//! One window in bytes for all catch-ups to a store (R8).
+//! One window in bytes for all catch-ups to a store (H8).
 //!
 //! A store drops appends while too many bytes wait for its disk. If all regions sent their backlogs at once, most of
 //! them would be read and sent several times. So a leader takes a [`Ticket`] before it reads old entries for a member,
@@ -145,7 +145,7 @@ impl Ticket {
         self.windows.change(self.store, |window| {
             assert!(
                 !window.waiting.contains_key(&self.place),
-                "entries were sent before their ticket was granted (R8)"
+                "entries were sent before their ticket was granted (H8)"
             );
             window.used_bytes = window.used_bytes - estimate + bytes;
         });

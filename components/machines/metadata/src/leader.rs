@@ -321,7 +321,7 @@ impl Leader {
         Ok(StoreAnswer { state, cluster_version, bounds, level, repair })
     }
 
-    /// Takes what a heartbeat says about damage (R2, R5).
+    /// Takes what a heartbeat says about damage (H2, H5).
     fn follow_repairs(&mut self, at: Moment, stats: &StoreStats, soundness: Soundness) -> Repair {
         let store = StoreId(stats.store_id);
         let address = &self.meta.stores[&store].description.address;

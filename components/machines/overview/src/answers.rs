@@ -56,7 +56,7 @@ impl Store {
     }
 }
 
-/// How the repair of a damaged store stands (R5).
+/// How the repair of a damaged store stands (H5).
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Repair {

@@ -141,7 +141,7 @@ settings! {
     "schedule.leader-rest-time" => leader_rest_time: Duration = Duration::from_secs(60), duration();
     /// How many voters the system region has; `max_replicas` if that is more (C4).
     "replication.coordinator-replicas" => coordinator_replicas: usize = 3, number(1..=MAX_REPLICAS);
-    /// Whether a damaged store is drained or rebuilt without an order (R5).
+    /// Whether a damaged store is drained or rebuilt without an order (H5).
     "schedule.enable-rebuild" => enable_rebuild: bool = true, switch();
 }
 

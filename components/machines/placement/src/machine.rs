@@ -267,7 +267,7 @@ impl Placement {
         self.policy.evicted = evicted;
     }
 
-    /// Says whether a store is damaged. A damaged store gets no replica, and gives its leaders away (R2).
+    /// Says whether a store is damaged. A damaged store gets no replica, and gives its leaders away (H2).
     pub fn set_damaged(&mut self, now: Instant, store: StoreId, is_damaged: bool) {
         if !is_damaged {
             self.policy.damaged.remove(&store);

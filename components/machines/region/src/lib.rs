@@ -18,8 +18,8 @@
 //! - A removed peer serves no requests and never campaigns. But it votes and acknowledges until a leader tells it that
 //!   the members no longer need it (D9).
 //! - A peer whose state is missing neither votes nor acknowledges, and asks for a snapshot (D10).
-//! - A peer that lacks entries which it has acknowledged stops its store (R3). A peer whose committed entries differ
-//!   from its leader's falls silent, and keeps its data (R4).
+//! - A peer that lacks entries which it has acknowledged stops its store (H3). A peer whose committed entries differ
+//!   from its leader's falls silent, and keeps its data (H4).
 //! - A peer that has fortified a leader neither votes nor campaigns until the leader's lease is over (P5).
 //! - After [`ApplySnapshot`], [`Destroy`] or [`Yielded`], a machine sends no promise and no request (D10, D11).
 //!

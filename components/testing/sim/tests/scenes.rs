@@ -31,18 +31,18 @@ fn every_scene_is_played() {
 }
 
 scenes! {
-    // A damaged leader refuses reads that other replicas could serve (R1; TiKV 10578).
-    // A compaction meets known damage, also after a restart (R2).
+    // A damaged leader refuses reads that other replicas could serve (H1; TiKV 10578).
+    // A compaction meets known damage, also after a restart (H2).
     a_leaders_table_is_damaged: 1;
-    // A damaged peer never campaigns, so whole keys are not served (R1).
+    // A damaged peer never campaigns, so whole keys are not served (H1).
     only_damaged_replicas_are_left: 1;
-    // Damaged leaders hand over to each other for ever (R1).
+    // Damaged leaders hand over to each other for ever (H1).
     all_replicas_are_damaged: 1;
-    // An error of the cable condemns a store (R2).
+    // An error of the cable condemns a store (H2).
     read_errors_pass: 1;
-    // Damage at a follower stays unseen until it is needed (R6).
+    // Damage at a follower stays unseen until it is needed (H6).
     the_scrub_finds_a_cold_table: 1;
-    // A store that a compaction has stopped stops again after each start (R2).
+    // A store that a compaction has stopped stops again after each start (H2).
     a_compaction_meets_damage: 1;
     // A new tenure commits without a question to the oracle (T10; TiKV 8468).
     a_new_leader_commits: 1;
@@ -339,17 +339,17 @@ scenes! {
     a_survivor_misses_the_commits: 0;
     // The writes behind the removal of a winner are not executed (U8).
     a_removed_peer_survives: 0;
-    // A scrub from before the damage counts for the permit (R5).
+    // A scrub from before the damage counts for the permit (H5).
     a_damaged_leader_is_rebuilt: 0;
-    // A server sets its data aside although another store can take its replicas (R5).
+    // A server sets its data aside although another store can take its replicas (H5).
     a_damaged_store_has_a_spare: 0;
-    // The question for the permit counts as a sign of life, so the old store is never removed (R5).
+    // The question for the permit counts as a sign of life, so the old store is never removed (H5).
     a_shut_store_is_rebuilt: 0;
-    // A new coordinator forgets the permit, or the new store (R5).
+    // A new coordinator forgets the permit, or the new store (H5).
     a_rebuild_is_killed_at_each_step: 0;
-    // A store acts on an old permit, although a region needs it by then (R5).
+    // A store acts on an old permit, although a region needs it by then (H5).
     a_second_store_is_lost_at_each_step: 0;
-    // Two stores get the permit at once (R5).
+    // Two stores get the permit at once (H5).
     two_stores_are_damaged: 0;
     // A peer applies a split in its tail that may never have been committed (U5).
     // A store takes a ban, and an earlier release can still start on its disk (U3).
@@ -381,14 +381,14 @@ scenes! {
     // A new coordinator goes on at the bounds of the surviving replica (U7).
     the_survivor_has_old_bounds: 0;
 
-    // A store that has lost a synced tail elects a leader without an acknowledged write (R3; etcd 11488).
+    // A store that has lost a synced tail elects a leader without an acknowledged write (H3; etcd 11488).
     a_leader_dies_after_a_lost_tail: 0;
-    // Only the peer that shows a lost tail stops, and another peer of its store votes (R3).
+    // Only the peer that shows a lost tail stops, and another peer of its store votes (H3).
     one_region_shows_a_lost_tail: 0;
-    // A store on an old volume is admitted when the other stores have forgotten it (R3; etcd 13509).
+    // A store on an old volume is admitted when the other stores have forgotten it (H3; etcd 13509).
     an_old_volume_is_restored: 0;
-    // A snapshot replaces the last copy of committed writes (R4).
-    // A restart ends the silence of a diverged peer (R4).
-    // A peer with a longer history than its leader notices nothing (R4).
+    // A snapshot replaces the last copy of committed writes (H4).
+    // A restart ends the silence of a diverged peer (H4).
+    // A peer with a longer history than its leader notices nothing (H4).
     all_volumes_return_from_different_moments: 0;
 }

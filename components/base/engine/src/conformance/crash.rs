@@ -48,7 +48,7 @@ fn ident() -> StoreIdent {
 const TOLD: HeartbeatAnswer =
     HeartbeatAnswer { bounds: Bounds { ids: 4, timestamps_ms: 5 }, state: StoreState::Offline };
 
-/// A store whose position falls is given up (R3). So only synced writes may raise it.
+/// A store whose position falls is given up (H3). So only synced writes may raise it.
 pub(super) fn check_position(fixture: &mut dyn super::LogFixture) {
     let mut told = 0;
     for _ in 0..3 {

@@ -149,7 +149,7 @@ pub trait LogEngine: Send + Sync + 'static {
     fn write(&self, batch: LogBatch, durability: Durability) -> Result<()>;
 
     /// How far the log is on disk, as a count of writes. It grows with each synced write that changes a record. It never
-    /// falls, also across crashes, unless the disk loses synced writes (R3). Does not block.
+    /// falls, also across crashes, unless the disk loses synced writes (H3). Does not block.
     fn synced_to(&self) -> u64;
 
     /// The store's identity; `None` before its bootstrap is complete.
@@ -220,7 +220,7 @@ pub trait LogEngine: Send + Sync + 'static {
         0
     }
 
-    /// The engine's files, if it has any (R6).
+    /// The engine's files, if it has any (H6).
     fn data_files(&self) -> Option<&dyn crate::DataFiles> {
         None
     }

@@ -1,4 +1,4 @@
-//! A table of the state engine that cannot be read (R1).
+//! A table of the state engine that cannot be read (H1).
 //!
 //! The engine in memory has no tables, so this one is only a range of keys. Each read of such a key fails, whatever is
 //! written or ingested there later. Compactions come with some flushes, and fail at damage.

@@ -264,7 +264,7 @@ impl MemDisk {
         self.shared.log.lock().content().told()
     }
 
-    /// The peers that are marked as diverged (R4).
+    /// The peers that are marked as diverged (H4).
     pub fn peek_diverged(&self) -> Vec<(RegionId, PeerId)> {
         self.shared.diverged.lock().iter().copied().collect()
     }

@@ -82,7 +82,7 @@ pub struct Merges {
     #[prost(uint64, tag = "4")]
     pub busy_bytes_per_second: u64,
 }
-/// What a store's heartbeat says about its data (R5).
+/// What a store's heartbeat says about its data (H5).
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Soundness {
     /// Absent while the store knows of no lasting damage.
@@ -118,7 +118,7 @@ pub struct Server {
     /// The former stores of this server whose data it still keeps.
     #[prost(uint64, repeated, tag = "4")]
     pub set_aside: ::prost::alloc::vec::Vec<u64>,
-    /// Whether a replica here has had another history than its leader (R4). It may be the last copy of commits.
+    /// Whether a replica here has had another history than its leader (H4). It may be the last copy of commits.
     #[prost(bool, tag = "5")]
     pub has_diverged: bool,
 }
@@ -160,7 +160,7 @@ pub struct Quorum {
     #[prost(uint64, repeated, tag = "3")]
     pub stores: ::prost::alloc::vec::Vec<u64>,
 }
-/// What the answer to a store's heartbeat says about repairs (R5).
+/// What the answer to a store's heartbeat says about repairs (H5).
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Repair {
     #[prost(message, optional, tag = "1")]

@@ -36,7 +36,7 @@ pub struct Hello {
     /// The kind of the sender's cluster, as far as it knows; empty for raw. Stores of two kinds are refused (T21).
     #[prost(string, tag = "7")]
     pub kind: ::prost::alloc::string::String,
-    /// What the sender has last heard of the receiver's log. A receiver that has opened below it stops (R3).
+    /// What the sender has last heard of the receiver's log. A receiver that has opened below it stops (H3).
     #[prost(message, optional, tag = "8")]
     pub heard: ::core::option::Option<Position>,
 }
@@ -114,10 +114,10 @@ pub struct Beat {
     /// Whether the sender's calls to the coordinator fail.
     #[prost(bool, tag = "8")]
     pub lacks_coordinator: bool,
-    /// How far the sender's log is on disk (R3).
+    /// How far the sender's log is on disk (H3).
     #[prost(uint64, tag = "9")]
     pub synced_to: u64,
-    /// How many bytes of catch-ups the receiver may have on their way to the sender (R8).
+    /// How many bytes of catch-ups the receiver may have on their way to the sender (H8).
     #[prost(uint64, tag = "10")]
     pub window_bytes: u64,
 }

@@ -43,7 +43,7 @@ pub(super) enum Event {
     Inspected(Vec<RegionStatus>),
     /// Their sizes are measured.
     Measured(Measurements),
-    /// The regions of a proof have answered (R5).
+    /// The regions of a proof have answered (H5).
     Confirmed(Vec<RegionStatus>),
     /// The engines have given their figures for the store's heartbeat.
     EnginesRead(EngineFigures),

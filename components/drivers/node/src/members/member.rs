@@ -487,7 +487,7 @@ fn has_voter(store: &StoreHandle, host: StoreId) -> bool {
 ///
 /// Blocks on the log engines of members that meet for the first time: not to be called where messages come through.
 pub fn introduce(members: &[Member]) {
-    // R3: a member whose disk has gone back stops here, before the network gives it a message.
+    // H3: a member whose disk has gone back stops here, before the network gives it a message.
     for (member, other) in members.iter().flat_map(|member| members.iter().map(move |other| (member, other))) {
         if let Some(told) = other.store().position_of(member.id()) {
             member.store().check_position(other.id(), &told);

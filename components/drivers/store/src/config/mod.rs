@@ -61,7 +61,7 @@ pub struct StoreConfig {
     pub snapshots: SnapshotConfig,
     /// When the store splits its regions by itself.
     pub split: SplitConfig,
-    /// In so much time the scrub reads all files once (R6). Zero for no regular scrub.
+    /// In so much time the scrub reads all files once (H6). Zero for no regular scrub.
     pub scrub_interval: Duration,
     /// How long a stopping store tries to hand its leaders over.
     pub stop_timeout: Duration,

@@ -39,7 +39,7 @@ impl Store {
             // Then no two batches on their way to the log engine have a region in common (D19).
             config.region.capacities.unwritten_readies = 1;
         }
-        // Before the restart writes: its writes could make up for lost ones (R3).
+        // Before the restart writes: its writes could make up for lost ones (H3).
         let opened_at = engines.log.synced_to();
         let Recovered { ident, peers, claims, ends, next_snapshot } = recover(&engines, &outside.logger)?;
         fail_point!("open-recovered");

@@ -1,4 +1,4 @@
-//! What stores tell each other about their logs before they exchange a message (R3).
+//! What stores tell each other about their logs before they exchange a message (H3).
 
 use lease::Position;
 use types::{StoreId, planted};

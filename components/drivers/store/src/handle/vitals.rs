@@ -50,13 +50,13 @@ impl StoreHandle {
         }
     }
 
-    /// What the store knows of its own files (R1, R2, R6). Cheap while all of them can be read.
+    /// What the store knows of its own files (H1, H2, H6). Cheap while all of them can be read.
     pub fn soundness(&self) -> Soundness {
         self.parts.repair.soundness()
     }
 
     /// Has the store read all its files without the usual pauses, unless such a pass, or any pass that found nothing,
-    /// has begun within this time (R6).
+    /// has begun within this time (H6).
     pub fn scrub_within(&self, age: Duration) {
         self.parts.repair.scrub_within(age);
     }

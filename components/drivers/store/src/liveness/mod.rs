@@ -74,12 +74,12 @@ impl Liveness {
         &self.neighbours
     }
 
-    /// How far the logs of this store and of the others were on disk (R3).
+    /// How far the logs of this store and of the others were on disk (H3).
     pub(crate) fn positions(&self) -> &Positions {
         &self.positions
     }
 
-    /// Wakes the regions whose catch-ups may go on (R8).
+    /// Wakes the regions whose catch-ups may go on (H8).
     pub(crate) fn wake_granted(&self) {
         for region in self.neighbours.windows().take_granted() {
             self.router.force_send(region, Input::Store(StoreInput::WindowOpen));
@@ -138,7 +138,7 @@ impl Liveness {
     }
 }
 
-/// The window that each of so many stores has for its catch-ups to this one (R8). The other half of the bound is for new
+/// The window that each of so many stores has for its catch-ups to this one (H8). The other half of the bound is for new
 /// writes, and for entries that wait for apply.
 fn window_bytes(env: &Env, senders: usize) -> u64 {
     (env.config.max_unwritten_bytes / 2 / senders.max(1) as u64).max(1)

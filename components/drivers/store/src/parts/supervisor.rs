@@ -51,7 +51,7 @@ impl Supervisor {
             self.mark_went_back(cause);
         }
         if is_first {
-            // Before the observer, which ends the process: the next start must run no compaction (R2).
+            // Before the observer, which ends the process: the next start must run no compaction (H2).
             if let Some(error) = error.of_engine().filter(|error| error.is_damaged_file()) {
                 self.reads.repair().record(error.cause());
             }
@@ -67,7 +67,7 @@ impl Supervisor {
         env.watchers.end();
     }
 
-    /// A later process may meet no store that has the proof (R3).
+    /// A later process may meet no store that has the proof (H3).
     fn mark_went_back(&self, cause: &str) {
         let damage = Damage { kind: DamageKind::WentBack, cause: cause.to_owned() };
         let _one_writer = self.marking.lock();

@@ -268,7 +268,7 @@ impl Reads {
         let ReadLog { region, peer, generation, term, low, high, max_bytes } = read;
         let read = || self.env.engines.log.entries(region, peer, low, high, max_bytes);
         let entries = if has_time { read() } else { Ok(Vec::new()) };
-        // Only another member needs these entries, and another leader can send them (R1).
+        // Only another member needs these entries, and another leader can send them (H1).
         let entries = entries.or_else(|error| if self.repair.mark(None, &error) { Ok(Vec::new()) } else { Err(error) });
         self.router.complete(region, generation, Completion::LogRead { term, low, entries });
     }

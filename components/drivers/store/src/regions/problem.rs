@@ -29,7 +29,7 @@ pub enum RegionProblem {
     /// The peer is a voter that does not lead, and has applied none of its waiting entries for five seconds.
     Behind,
     /// The peer's committed entries differ from its leader's. It keeps its data and is silent, until a person decides
-    /// (R4).
+    /// (H4).
     Diverged,
 }
 

@@ -1,4 +1,4 @@
-//! What a store does about files that it cannot read (R1, R2, R6).
+//! What a store does about files that it cannot read (H1, H2, H6).
 //!
 //! A failed read *marks* its keys. A peer with marked keys is damaged, and makes way for a whole voter. The
 //! [`Scrubber`] then reads the files again: it ends the mark, or records the damage for good. It also reads all files
@@ -197,7 +197,7 @@ impl Repair {
         }
     }
 
-    /// Records damage for good (R2). False if the disk has not taken the record.
+    /// Records damage for good (H2). False if the disk has not taken the record.
     pub(crate) fn record(&self, cause: String) -> bool {
         let disk = &self.env.engines.disk;
         if let Err(error) = disk.mark_damaged(&Damage { kind: DamageKind::Unreadable, cause }) {

@@ -1,4 +1,4 @@
-//! The worker that reads files: those of each mark (R2), and all of them in turn (R6).
+//! The worker that reads files: those of each mark (H2), and all of them in turn (H6).
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -87,7 +87,7 @@ impl Scrubber {
         self.repair.engines().nth(*engine).map_or(Ok(()), |files| files.verify(file))
     }
 
-    /// Reads the files of a mark again, if that is due (R2).
+    /// Reads the files of a mark again, if that is due (H2).
     fn confirm(&self, number: usize, now: Instant) {
         let repair = &self.repair;
         let mut mark = repair.state.lock().marks[number].clone();
@@ -144,7 +144,7 @@ impl Scrubber {
         self.repair.env.engines.state.write(&batch).is_ok()
     }
 
-    /// Reads the next file of the scrub, if that is due (R6). False when nothing more is due.
+    /// Reads the next file of the scrub, if that is due (H6). False when nothing more is due.
     fn step(&mut self) -> bool {
         let env = Arc::clone(&self.repair.env);
         let (now, interval) = (env.clock.now(), env.config.scrub_interval);

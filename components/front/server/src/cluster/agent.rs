@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use super::level::DataLevel;
 use super::rebuild::Rebuilder;
 
-/// Runs until it is dropped, or the store's rebuild is decided (R5). The agent's inbox notifies `news`.
+/// Runs until it is dropped, or the store's rebuild is decided (H5). The agent's inbox notifies `news`.
 pub(crate) async fn drive(
     mut agent: Agent,
     news: Arc<Notify>,

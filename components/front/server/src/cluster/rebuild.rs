@@ -1,4 +1,4 @@
-//! A server's part in the rebuild of its damaged store (R5). The coordinator decides; the server asks, and moves files.
+//! A server's part in the rebuild of its damaged store (H5). The coordinator decides; the server asks, and moves files.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -25,7 +25,7 @@ use crate::http::status::Starting;
 /// The pause between two questions of a store with shut engines.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// A store that has run for so long at a new address is no old copy: the other stores would have refused it (R3).
+/// A store that has run for so long at a new address is no old copy: the other stores would have refused it (H3).
 const SETTLING: Duration = Duration::from_secs(60);
 
 /// The identity of a directory that can ask for the permit without its engines.

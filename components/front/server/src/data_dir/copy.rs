@@ -1,4 +1,4 @@
-//! The mark of a directory that has lost against another one of the same store (R7). Without it, a service manager
+//! The mark of a directory that has lost against another one of the same store (H7). Without it, a service manager
 //! would start the copy until the original is restarted, and the copy would then win.
 
 use std::path::Path;

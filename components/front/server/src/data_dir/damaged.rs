@@ -1,4 +1,4 @@
-//! The folder `damaged`, in which a rebuild keeps the old store until the cluster has replaced it (R5).
+//! The folder `damaged`, in which a rebuild keeps the old store until the cluster has replaced it (H5).
 //!
 //! The folder `damaged/moving` is the decision to rebuild. A start that finds it opens no engine, and repeats all steps:
 //! [`gather`], the intent of the new store, [`finish`].
@@ -32,7 +32,7 @@ pub(crate) fn can_move(dir: &Path) -> bool {
     entries.all(|found| !found.is_symlink() && (found.is_file() || Some(found.dev()) == device))
 }
 
-/// The names of the marks of replicas with another history (R4).
+/// The names of the marks of replicas with another history (H4).
 pub(crate) fn diverged(dir: &Path) -> Vec<String> {
     let names =
         fs::read_dir(dir).into_iter().flatten().flatten().filter_map(|file| file.file_name().into_string().ok());

@@ -1,4 +1,4 @@
-//! A copy of the store's ident, for a store whose engines stay shut (R5).
+//! A copy of the store's ident, for a store whose engines stay shut (H5).
 
 use std::path::Path;
 use std::{fs, io};

@@ -1,4 +1,4 @@
-//! How a server starts and goes on when its directory is damaged (R5), or is a copy (R7).
+//! How a server starts and goes on when its directory is damaged (H5), or is a copy (H7).
 
 use std::path::Path;
 

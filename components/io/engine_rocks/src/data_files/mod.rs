@@ -1,4 +1,4 @@
-//! The tables and blob files of an engine: their list, the check of one file, and the hold on compactions (R2, R6).
+//! The tables and blob files of an engine: their list, the check of one file, and the hold on compactions (H2, H6).
 
 mod blob;
 mod table;

@@ -161,7 +161,7 @@ impl RocksStateEngine {
 
     /// The files that wait for a compaction in level 0, in the column family that has most.
     fn level0_files(&self) -> u64 {
-        // A write or an ingest would wait in vain for compactions that are held (R2).
+        // A write or an ingest would wait in vain for compactions that are held (H2).
         if self.files.is_held() {
             return 0;
         }

@@ -31,7 +31,7 @@ pub enum Notice {
     Stalled(StoreId, Drain),
     /// So many regions need a new peer, and no store can take it. Comes at most once a minute for each reason.
     Unplaced(u64, Obstacle),
-    /// The rebuild of a damaged store has come so far (R5).
+    /// The rebuild of a damaged store has come so far (H5).
     Rebuild(RebuildRecord),
     /// All regions of a new cluster have had their voters.
     Founded,

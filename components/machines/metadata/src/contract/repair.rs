@@ -1,4 +1,4 @@
-//! The record of a rebuild, and how the repair of a damaged store stands (R5).
+//! The record of a rebuild, and how the repair of a damaged store stands (H5).
 
 use std::time::Duration;
 

@@ -48,7 +48,7 @@ pub struct StoreAnswer {
     pub bounds: Bounds,
     /// The cluster's level, to be kept on disk too (C17).
     pub level: u32,
-    /// What it does for a repair (R5).
+    /// What it does for a repair (H5).
     pub repair: Repair,
 }
 
@@ -190,7 +190,7 @@ pub enum Change {
         /// Told when it stays.
         reply: Reply<()>,
     },
-    /// A person lets a damaged store be rebuilt, although the coordinator would not begin that by itself (R5). The
+    /// A person lets a damaged store be rebuilt, although the coordinator would not begin that by itself (H5). The
     /// permit still needs its quorums.
     RebuildStore {
         /// The store.

@@ -51,7 +51,7 @@ impl MetaUpdate<'_> {
     /// return.
     pub(super) fn succeed_at_address(&self, now: Instant, holder: &StoreRecord) -> Result<(), CoordinatorError> {
         let (address, holder) = (holder.description.address.clone(), holder.description.id);
-        // The server has set that store aside, and comes back at once (R5).
+        // The server has set that store aside, and comes back at once (H5).
         if self.meta.is_permitted(holder) {
             return Ok(());
         }

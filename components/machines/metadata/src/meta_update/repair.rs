@@ -1,4 +1,4 @@
-//! The records of rebuilds: orders, the cluster's one permit, and its end (R5).
+//! The records of rebuilds: orders, the cluster's one permit, and its end (H5).
 
 use proto::coordinator::Damage;
 use types::{StoreId, StoreState, level, planted};

@@ -125,7 +125,7 @@ impl Meta {
         up.map(|record| record.description.id).filter(move |other| *other != store)
     }
 
-    /// The rebuild that has the cluster's permit (R5).
+    /// The rebuild that has the cluster's permit (H5).
     pub(crate) fn permit(&self) -> Option<&RebuildRecord> {
         self.rebuilds.values().find(|rebuild| rebuild.stage == RebuildStage::Permitted)
     }

@@ -130,7 +130,7 @@ pub enum Record {
     Level(Level),
     /// The users and roles, from their first change on.
     Policy(PolicyRecord),
-    /// The rebuild of a damaged store (R5).
+    /// The rebuild of a damaged store (H5).
     Rebuild(RebuildRecord),
 }
 

@@ -1,4 +1,4 @@
-//! What becomes of a damaged store (R5). Heartbeats go in; their answers and changes of records come out.
+//! What becomes of a damaged store (H5). Heartbeats go in; their answers and changes of records come out.
 //!
 //! Only orders and the permit are durable. A new leadership learns the damage from heartbeats, and asks for new scrubs.
 //!

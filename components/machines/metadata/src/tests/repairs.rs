@@ -1,4 +1,4 @@
-//! What becomes of a damaged store (R5). Store 3 is the damaged one, and store 1 leads the only region.
+//! What becomes of a damaged store (H5). Store 3 is the damaged one, and store 1 leads the only region.
 
 use std::time::Duration;
 

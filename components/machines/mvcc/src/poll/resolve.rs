@@ -103,7 +103,7 @@ impl Round {
         resolved.unwrap_or_else(|error| Resolution::Refused(self.refusal(&**store, error)))
     }
 
-    /// A watch outlasts a damaged file, because other stores take its rows over (R1).
+    /// A watch outlasts a damaged file, because other stores take its rows over (H1).
     pub(super) fn refusal(&self, store: &dyn Local, error: ReadError) -> RequestError {
         match error {
             ReadError::Engine(error) if store.report_unreadable(&self.rows, &error) => RequestError::ServerIsBusy {

@@ -1,4 +1,4 @@
-//! Stores with damaged disks, and the keys that have no whole replica left (R1 to R6).
+//! Stores with damaged disks, and the keys that have no whole replica left (H1 to H6).
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! A leader moves away from a store that is evicted, slow (B7) or damaged (R2), or that its rule does not want (B8).
+//! A leader moves away from a store that is evicted, slow (B7) or damaged (H2), or that its rule does not want (B8).
 
 use super::Verdict;
 use crate::checker::obstacle::Obstacle;

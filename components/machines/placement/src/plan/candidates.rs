@@ -30,7 +30,7 @@ pub enum Unfit {
     Absent,
     /// It was told to leave.
     Leaving,
-    /// Its data are damaged (R2).
+    /// Its data are damaged (H2).
     Damaged,
     /// Its labels keep it for others.
     Exclusive,

@@ -32,7 +32,7 @@ pub(crate) enum LeaderBar {
     Recovering,
     /// The store is slow.
     Slow,
-    /// The store is damaged (R2).
+    /// The store is damaged (H2).
     Damaged,
     /// People have evicted its leaders.
     Evicted,

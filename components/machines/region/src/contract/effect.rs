@@ -88,7 +88,7 @@ pub enum ConsistencyEffect {
     /// Replicas differ. Report it with region, range and stores, and stop serving the minority's data.
     Inconsistent(Inconsistency),
     /// The peer has another history than its leader, and has fallen silent. Record that durably: each later machine of
-    /// the peer must [begin diverged](crate::Region::begin_diverged) (R4).
+    /// the peer must [begin diverged](crate::Region::begin_diverged) (H4).
     Diverged {
         /// The region.
         region: RegionId,

@@ -57,7 +57,7 @@ pub enum Completion {
         /// The hash.
         hash: u64,
     },
-    /// The other result of that effect: the data cannot be read (R1).
+    /// The other result of that effect: the data cannot be read (H1).
     HashFailed {
         /// The index of the state.
         index: LogIndex,
@@ -69,7 +69,7 @@ pub enum Completion {
 pub enum StoreInput {
     /// The level of the store's disk usage has changed (D18). A machine begins with [`DiskUsage::Ample`].
     DiskUsage(DiskUsage),
-    /// Whether the store cannot read all of this replica (R1). A machine begins whole.
+    /// Whether the store cannot read all of this replica (H1). A machine begins whole.
     Damaged(bool),
     /// The approximate free space on the store's disk.
     FreeDisk {
@@ -92,7 +92,7 @@ pub enum StoreInput {
         /// The size on disk.
         bytes: u64,
     },
-    /// A ticket for a catch-up was granted after a wait (R8).
+    /// A ticket for a catch-up was granted after a wait (H8).
     WindowOpen,
     /// The transport could not deliver to a member.
     Unreachable {

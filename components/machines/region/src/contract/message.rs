@@ -102,7 +102,7 @@ pub struct RegionMessage {
     pub is_disk_full: bool,
     /// Whether more than half of that disk's reserve is gone too (T8). False from older builds.
     pub is_disk_spent: bool,
-    /// Whether the sender cannot read all of its replica, so that it should not lead (R1). False from older builds.
+    /// Whether the sender cannot read all of its replica, so that it should not lead (H1). False from older builds.
     pub is_damaged: bool,
     /// With an answer to the leader: "I follow you in this term, under my store's promise with this number" (P4).
     pub fortification: Option<PromiseNumber>,

@@ -103,7 +103,7 @@ pub enum RegionError {
         /// The reason.
         cause: String,
     },
-    /// The disk has gone back. The driver must record that, and the store must never run again (R3).
+    /// The disk has gone back. The driver must record that, and the store must never run again (H3).
     #[error("its replica of region {region} has acknowledged entry {acknowledged}, and its log ends at entry {last}")]
     LostEntries {
         /// The region.

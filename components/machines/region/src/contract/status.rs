@@ -39,7 +39,7 @@ pub struct RegionStatus {
     pub fenced: bool,
     /// Whether the peer's data differ from most voters' data. Such a peer does not lead.
     pub quarantined: bool,
-    /// Whether the peer leads with a damaged replica, and a whole voter will take over (R1).
+    /// Whether the peer leads with a damaged replica, and a whole voter will take over (H1).
     pub makes_way: bool,
     /// The freeze, while the region waits to end in its neighbour and serves no requests.
     pub freeze: Option<Freeze>,
@@ -80,7 +80,7 @@ pub struct Waits {
     pub leads: bool,
     /// Whether the region is frozen for a merge.
     pub is_frozen: bool,
-    /// Whether the peer has another history than its leader, and waits for a person (R4).
+    /// Whether the peer has another history than its leader, and waits for a person (H4).
     pub is_diverged: bool,
     /// Whether the peer has applied no entry of its present term.
     pub is_new_in_term: bool,

@@ -2,7 +2,7 @@
 //!
 //! Raft reads a follower's next entries on the thread that steps the region, and as many as the follower may have on
 //! their way. But all regions of the poller would wait for the disk (V5), and all regions together would send more than
-//! the follower's store takes (R8). So raft gets the answer that the entries are not available yet. `log::laggards`
+//! the follower's store takes (H8). So raft gets the answer that the entries are not available yet. `log::laggards`
 //! brings them piece by piece.
 
 use std::collections::BTreeSet;

@@ -48,7 +48,7 @@ pub(crate) struct Core {
     neighbours: Option<Arc<Neighbours>>,
     /// The level of the store's disk usage (D18).
     disk_usage: DiskUsage,
-    /// Whether the store cannot read all of this replica (R1).
+    /// Whether the store cannot read all of this replica (H1).
     is_damaged: bool,
     dropped: Dropped,
 }

@@ -249,7 +249,7 @@ impl LogStore {
     }
 
     /// All of these entries, if they are cached and small. A member that is only a moment behind waits for no window
-    /// (R8).
+    /// (H8).
     fn small_rest(&self, low: LogIndex, high: LogIndex, max_bytes: u64) -> Option<Vec<Entry>> {
         let entries = (low >= self.cached_from(high)).then(|| self.slice(low, high, max_bytes))?;
         (entries.len() as u64 == high.0 - low.0 && entries_bytes(&entries) <= max_bytes).then_some(entries)

@@ -1,4 +1,4 @@
-//! What a region does when a store cannot read all of its replica (R1).
+//! What a region does when a store cannot read all of its replica (H1).
 //!
 //! The peer is *damaged*, and each of its messages says so. Its log is whole, so it votes, and it may be elected:
 //! perhaps no other voter has all entries. But a damaged leader makes way for a whole voter. Without one it serves

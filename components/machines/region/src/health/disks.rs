@@ -133,7 +133,7 @@ impl Health {
 
     /// The voter with free space that should lead next.
     pub(crate) fn successor_with_space(&self, core: &Core) -> Option<PeerId> {
-        // A damaged leader would make way for this peer again (R1).
+        // A damaged leader would make way for this peer again (H1).
         let fits = |member| !self.has_full_disk(core, member) && (core.is_damaged() || !self.damaged.contains(&member));
         self.best_successor(core, |peer| peer.role == PeerRole::Voter && fits(peer.id))
     }

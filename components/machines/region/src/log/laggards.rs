@@ -1,4 +1,4 @@
-//! A leader brings members up to date, within the window of each member's store (R8).
+//! A leader brings members up to date, within the window of each member's store (H8).
 //!
 //! A piece of the log gets a ticket, is read, is sent, and keeps the ticket until the member has answered. The tickets
 //! end with the leadership.

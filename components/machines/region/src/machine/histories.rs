@@ -1,4 +1,4 @@
-//! What a peer does when its leader contradicts its log: one of the two disks has gone back (R3, R4).
+//! What a peer does when its leader contradicts its log: one of the two disks has gone back (H3, H4).
 
 use raft::ProgressState;
 use raft::eraftpb::{Message, MessageType};
@@ -9,7 +9,7 @@ use super::Region;
 use crate::contract::{ConsistencyEffect, DropReason, Effect, RegionError, is_snapshot};
 
 impl Region {
-    /// Silences a machine before its first input, because an earlier machine of the peer has diverged (R4).
+    /// Silences a machine before its first input, because an earlier machine of the peer has diverged (H4).
     pub fn begin_diverged(&mut self) {
         self.recovery.diverge();
         self.range.end_guard();
@@ -33,7 +33,7 @@ impl Region {
     }
 
     /// The leader counts on entries that this peer has acknowledged, and does not have. The disk may have lost votes
-    /// too, also in regions that show nothing. So the whole store must stop (R3).
+    /// too, also in regions that show nothing. So the whole store must stop (H3).
     fn on_lost_entries(&mut self, heartbeat: &Message, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
         // These two have no log of their own yet (D10, D11).
         let has_log = self.core.is_initialized() && !self.is_fenced();
@@ -49,7 +49,7 @@ impl Region {
     }
 
     /// A member has committed more than this leader has. It answers a probe at an older entry with its commit index,
-    /// and sees no conflict there. The leader's newest committed entry shows it one (R4).
+    /// and sees no conflict there. The leader's newest committed entry shows it one (H4).
     fn probe_at_commit(&mut self, member: PeerId) {
         let applied = self.core.apply_state().applied;
         if let Some(progress) = self.core.progress_mut(member).filter(|it| it.state == ProgressState::Probe) {
@@ -58,7 +58,7 @@ impl Region {
     }
 
     /// The leader's log contradicts an entry that is committed here. The leader may be the one that has lost commits,
-    /// and this peer their last copy. So the peer keeps its data, and takes no part any more (R4).
+    /// and this peer their last copy. So the peer keeps its data, and takes no part any more (H4).
     fn on_conflict(&mut self, message: &Message, effects: &mut Vec<Effect>) {
         let Some((index, term)) = self.find_conflict(message) else { return };
         // A peer can learn of a commit from a request for a vote, without the term of that commit. A deposed leader

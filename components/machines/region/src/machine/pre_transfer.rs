@@ -41,7 +41,7 @@ impl Region {
         }
     }
 
-    /// One tick passed. A damaged leader makes way for a whole voter (R1). It asks the voter first, because a transfer
+    /// One tick passed. A damaged leader makes way for a whole voter (H1). It asks the voter first, because a transfer
     /// that fails would stop the writes again and again.
     pub(super) fn tick_damage(&mut self, effects: &mut Vec<Effect>) {
         let leader = self.leader.as_ref().filter(|leader| leader.pre_transfer.is_none());

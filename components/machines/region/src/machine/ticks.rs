@@ -162,7 +162,7 @@ impl Region {
             || self.range.is_frozen()
             || core.descriptor().is_joint()
             || leader.health.should_make_way(core)
-            // Only its answer shows that a member is whole again (R1).
+            // Only its answer shows that a member is whole again (H1).
             || core.is_damaged()
             // The news of a member's free space may have got lost.
             || leader.health.is_any_disk_full(core) && self.sleep.is_in_use()

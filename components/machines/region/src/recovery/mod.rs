@@ -1,5 +1,5 @@
 //! What lost data do to a peer. After a lost quorum it is recovery-fenced (U4), or stranded (U10). It diverges if its
-//! leader has another history (R4).
+//! leader has another history (H4).
 //!
 //! Invariants:
 //! - A machine is recovery-fenced for its whole life, or never. The driver starts a new machine when that must change.
@@ -34,7 +34,7 @@ impl Recovery {
         Self { doubt: (last, 1), ..Self::default() }
     }
 
-    /// Counts a message that contradicts the log. Returns whether the peer must act on it (R3, R4).
+    /// Counts a message that contradicts the log. Returns whether the peer must act on it (H3, H4).
     pub(crate) fn is_convinced(&mut self, last: LogIndex) -> bool {
         let needed = if self.doubt.0 == last { self.doubt.1 } else { CONVINCING_MESSAGES };
         self.doubt = (last, needed.saturating_sub(1));

@@ -1,4 +1,4 @@
-//! A store whose disk has gone back never votes again, and sound disks never diverge (R3, R4).
+//! A store whose disk has gone back never votes again, and sound disks never diverge (H3, H4).
 //!
 //! The checker `opening` has the other half: on a sound disk no store stops as if the disk had gone back.
 

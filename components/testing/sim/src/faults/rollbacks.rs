@@ -1,4 +1,4 @@
-//! Disks that go back: a power cut takes synced writes, or a person restores an old snapshot of a volume (R3, R4).
+//! Disks that go back: a power cut takes synced writes, or a person restores an old snapshot of a volume (H3, H4).
 
 use engine::memory::MemDisk;
 

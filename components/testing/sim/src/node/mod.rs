@@ -236,7 +236,7 @@ impl Node {
         }
     }
 
-    /// What its process has last heard of another store's log (R3).
+    /// What its process has last heard of another store's log (H3).
     pub(crate) fn position_of(&self, now: Instant, other: StoreId) -> Option<store::Position> {
         self.show(now);
         self.running()?.stepper.handle().position_of(other)

@@ -128,7 +128,7 @@ pub enum Event {
     Wiped,
     /// Its disk has lost synced writes, while it was down.
     WentBack,
-    /// Its disk says that a peer has another history than its leader (R4).
+    /// Its disk says that a peer has another history than its leader (H4).
     Diverged {
         /// The peer's region.
         region: RegionId,

@@ -87,19 +87,19 @@ bugs! {
     a_bootstrap_without_a_fence: "bootstrap-unfenced", "D14", Crash,
         "A bootstrap writes its record to the log engine before its state is durable.",
         &[("watermark", "deletes its log"), ("opening", "refuses to open")];
-    a_damaged_leader_that_stays: "damaged-leader-stays", "R1", Calm in a_leaders_table_is_damaged,
+    a_damaged_leader_that_stays: "damaged-leader-stays", "H1", Calm in a_leaders_table_is_damaged,
         "A leader that cannot read its replica goes on leading.",
         &[("scene", "cannot be read")];
-    a_damaged_peer_in_quarantine: "damaged-peer-never-leads", "R1", Calm in only_damaged_replicas_are_left,
+    a_damaged_peer_in_quarantine: "damaged-peer-never-leads", "H1", Calm in only_damaged_replicas_are_left,
         "A peer that cannot read all of its replica never campaigns.",
         &[("scene", "")];
-    damage_that_counts_as_overwritten: "damage-overwritten", "R2", Calm in a_leaders_table_is_damaged,
+    damage_that_counts_as_overwritten: "damage-overwritten", "H2", Calm in a_leaders_table_is_damaged,
         "The mark ends, as after a snapshot over the damage, and the file stays.",
         &[("opening", "checksum mismatch")];
-    damage_that_is_compacted: "damage-compacted", "R2", Calm in a_leaders_table_is_damaged,
+    damage_that_is_compacted: "damage-compacted", "H2", Calm in a_leaders_table_is_damaged,
         "A store goes on with its compactions beside a damaged file.",
         &[("opening", "checksum mismatch")];
-    a_damaged_file_that_is_deleted: "damaged-file-deleted", "R2", Calm in a_leaders_table_is_damaged,
+    a_damaged_file_that_is_deleted: "damaged-file-deleted", "H2", Calm in a_leaders_table_is_damaged,
         "A store deletes a damaged file, with all keys that it has held.",
         &[("replay", ""), ("fences", ""), ("ledger", "")];
     a_wiped_store_that_votes: "wiped-store-votes", "D14", Disk,
@@ -508,24 +508,24 @@ bugs! {
         &[("key-leases", "two owners")];
 
     // Disks that go back.
-    a_lost_tail_that_is_ignored: "lost-tail-ignored", "R3", Calm in a_leader_dies_after_a_lost_tail,
+    a_lost_tail_that_is_ignored: "lost-tail-ignored", "H3", Calm in a_leader_dies_after_a_lost_tail,
         "A store goes on although its disk has lost synced writes.",
         &[("amnesia", "votes, and its disk has gone back")];
-    a_lost_tail_that_is_fenced: "lost-tail-fenced", "R3", Calm in one_region_shows_a_lost_tail,
+    a_lost_tail_that_is_fenced: "lost-tail-fenced", "H3", Calm in one_region_shows_a_lost_tail,
         "Only the peer that lacks acknowledged entries stops voting, and the other peers of its store go on.",
         &[("amnesia", "votes, and its disk has gone back")];
-    a_snapshot_over_another_history: "diverged-takes-snapshot", "R4", Calm in all_volumes_return_from_different_moments,
+    a_snapshot_over_another_history: "diverged-takes-snapshot", "H4", Calm in all_volumes_return_from_different_moments,
         "A peer whose committed entries differ from its leader's asks for a snapshot.",
         &[("scene", "the last copy must stay")];
 
     // The rebuild of a damaged store.
-    a_permit_without_quorums: "permit-without-quorum", "R5", Calm in a_second_store_is_lost_at_each_step,
+    a_permit_without_quorums: "permit-without-quorum", "H5", Calm in a_second_store_is_lost_at_each_step,
         "A damaged store is set aside, although a region has no quorum without it.",
         &[("rebuilds", "takes the quorum"), ("rebuilds", "no scrubbed quorum")];
-    a_permit_without_a_new_scrub: "permit-without-scrub", "R5", Calm in a_damaged_leader_is_rebuilt,
+    a_permit_without_a_new_scrub: "permit-without-scrub", "H5", Calm in a_damaged_leader_is_rebuilt,
         "A scrub from before the damage counts for the permit.",
         &[("rebuilds", "no scrubbed quorum")];
-    two_permits: "two-permits", "R5", Calm in two_stores_are_damaged,
+    two_permits: "two-permits", "H5", Calm in two_stores_are_damaged,
         "A second store gets a permit while the first one has it.",
         &[("rebuilds", "during the rebuild")];
 

@@ -102,7 +102,7 @@ pub(super) fn knows(world: &mut World, at: usize, store: StoreId, instance: Inst
     Ok(known && world.nodes[at].running().is_some())
 }
 
-/// Has a running store compare its log with what another store has heard of it (R3). False if it stops.
+/// Has a running store compare its log with what another store has heard of it (H3). False if it stops.
 fn is_sound(world: &mut World, at: usize, by: StoreId, heard: Option<Position>) -> Result<bool, Wrong> {
     if let Some(heard) = heard {
         world.run(at, true, |running, _| _ = running.stepper.handle().check_position(by, &heard))?;

@@ -1,4 +1,4 @@
-//! Scenes of tables that cannot be read (R1, R2, R6). The table has the keys from `b` to `x`, so it lies in both
+//! Scenes of tables that cannot be read (H1, H2, H6). The table has the keys from `b` to `x`, so it lies in both
 //! regions. The keys `a` and `y` can be read at each store.
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Scenes of a damaged store that is replaced (R5). The checker of each permit is in `world::rebuilds`.
+//! Scenes of a damaged store that is replaced (H5). The checker of each permit is in `world::rebuilds`.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Scenes of disks that go back (R3, R4). Their keys are raw, and the third store is the one that is put to the test.
+//! Scenes of disks that go back (H3, H4). Their keys are raw, and the third store is the one that is put to the test.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The servers' part in rebuilds, as `server` drives it, and the checker of each permit (R5).
+//! The servers' part in rebuilds, as `server` drives it, and the checker of each permit (H5).
 //!
 //! Only scenes turn this on. Otherwise a damaged store only reports, as an embedded one does.
 

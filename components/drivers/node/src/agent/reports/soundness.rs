@@ -1,4 +1,4 @@
-//! What the store's heartbeats say about damage, and its proofs for the rebuild of another store (R5).
+//! What the store's heartbeats say about damage, and its proofs for the rebuild of another store (H5).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

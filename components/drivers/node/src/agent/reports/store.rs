@@ -3,7 +3,7 @@
 //! A regular heartbeat reads the engines, makes the call, and writes the answer. The next one waits for all three, so
 //! the coordinator sees a store whose disk hangs as disconnected in the end. When the store becomes slow or ceases to
 //! be (B7), or loses or regains a neighbour (B10), a heartbeat with the last figures of the engines leaves at once.
-//! So does one in each second while the store is damaged, or is asked for proofs (R5).
+//! So does one in each second while the store is damaged, or is asked for proofs (H5).
 //! Only one call is open at a time, so heartbeats keep their order.
 
 use std::cmp::Reverse;

@@ -103,7 +103,7 @@ pub(super) async fn set_state(
     }
 }
 
-/// Orders the rebuild of a damaged store (R5).
+/// Orders the rebuild of a damaged store (H5).
 pub(super) async fn rebuild(State(bridge): State<Bridge>, id: Result<Path<u64>, PathRejection>) -> Answer {
     let store = StoreId(id?.0);
     bridge.ask(|reply| Change::RebuildStore { store, reply }).await?;
