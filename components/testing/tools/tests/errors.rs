@@ -1,11 +1,44 @@
-//! `raftyard explain` has every error code of the sources and no other, each with the words of its message, a cause and
-//! a remedy.
+//! `raftyard explain` has every error code of the sources and of the releases, and no other. Each has the words of its
+//! message, a cause and a remedy.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
 /// The page that the program and the library include.
 const PAGE: &str = "components/front/embed/src/error_codes.md";
+
+/// The codes of all releases. Logs and old programs keep them, so none may leave the page. A release adds its new ones.
+#[allow(clippy::single_range_in_vec_init, reason = "each is a list of ranges")]
+const RELEASED: &[(&str, &[RangeInclusive<u32>])] = &[
+    ("APPLY", &[1..=4]),
+    ("BACKUP", &[1..=17]),
+    ("CLI", &[1..=6, 20..=20, 30..=31]),
+    ("CLIENT", &[1..=5]),
+    ("COORDINATOR", &[1..=15, 17..=41]),
+    ("CTL", &[1..=32, 60..=61, 80..=81]),
+    ("DATA", &[1..=3]),
+    ("EMBED", &[1..=10]),
+    ("ENGINE", &[1..=9]),
+    ("EXPLAIN", &[1..=1]),
+    ("FEED", &[1..=3]),
+    ("HOSTED", &[1..=12]),
+    ("PD", &[1..=8]),
+    ("PLACEMENT", &[1..=17]),
+    ("PLAY", &[1..=17]),
+    ("RECOVERY", &[1..=10]),
+    ("REQUEST", &[1..=9, 11..=14]),
+    ("SERVER", &[1..=15]),
+    ("SNAPSHOT", &[1..=3, 11..=16, 21..=23, 31..=31, 41..=45, 51..=55, 61..=65, 71..=72, 81..=81, 91..=92]),
+    ("STORE", &[1..=8]),
+    ("TXN", &[1..=11, 20..=23]),
+];
+
+fn released() -> impl Iterator<Item = String> {
+    RELEASED.iter().flat_map(|(area, numbers)| {
+        numbers.iter().cloned().flatten().map(move |number| format!("RY-{area}-{number:03}"))
+    })
+}
 
 /// What stands in messages for what changes.
 const GAP: &str = "…";
@@ -99,6 +132,7 @@ fn faults(page: &str, sources: &[Source]) -> Vec<String> {
             faults.push(format!("{code} needs a cause and a remedy, in whole sentences and without links"));
         }
         match made.get(code.as_str()) {
+            None if released().any(|released| released == code) => {}
             None => faults.push(format!("{code} is explained, and no source has it")),
             Some(source) => {
                 let words = message.strip_prefix('`').and_then(|message| message.strip_suffix('`'));
@@ -132,6 +166,13 @@ fn the_page_explains_every_code() {
     }
     let faults = faults(&std::fs::read_to_string(root.join(PAGE)).unwrap(), &sources);
     assert!(faults.is_empty(), "{PAGE}:\n{}", faults.join("\n"));
+}
+
+#[test]
+fn no_released_code_has_left_the_page() {
+    let page = std::fs::read_to_string(tools::root().join(PAGE)).unwrap();
+    let gone = Vec::from_iter(released().filter(|code| !page.contains(&format!("\n| {code} |"))));
+    assert!(gone.is_empty(), "{PAGE} must keep {gone:?}: move their rows to \"Only in earlier releases\"");
 }
 
 #[test]
