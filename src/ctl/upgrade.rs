@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use client::admin::AdminClient;
 use client::http::Method;
-use overview::upgrade::{StoreLevels, Upgrade};
+use overview::upgrade::{HAS_BEGUN, StoreLevels, Upgrade};
 use serde_json::json;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
@@ -30,11 +30,22 @@ pub async fn run(
         // A new leader of the coordinator has not heard of each store yet.
         await_stores(args, cluster, |store| store.program_level.is_some()).await?;
         cluster.pd(Method::Post, "/upgrade", None).await?;
-        await_stores(args, cluster, |store| store.data_level >= Some(upgrade.newest_level)).await?;
-        cluster.pd(Method::Post, "/upgrade", None).await?;
+        complete(args, cluster, upgrade.newest_level).await.inspect_err(|error| {
+            // Only the coordinator's own refusal says it.
+            if !error.to_string().contains(HAS_BEGUN) {
+                eprintln!("{}", hint(&format!("The finish {HAS_BEGUN}. Repeat `raftyard ctl upgrade finish`.")));
+            }
+        })?;
         upgrade = status(cluster).await?;
     }
     output.show(&json!(upgrade), || text(&upgrade))
+}
+
+/// The second step, after the coordinator has demanded the level.
+async fn complete(args: &CtlArgs, cluster: &AdminClient, level: u32) -> Result<(), CtlError> {
+    await_stores(args, cluster, |store| store.data_level >= Some(level)).await?;
+    cluster.pd(Method::Post, "/upgrade", None).await?;
+    Ok(())
 }
 
 async fn status(cluster: &AdminClient) -> Result<Upgrade, CtlError> {

@@ -7,5 +7,6 @@
 pub mod archive;
 mod embedded;
 mod features;
+mod finish;
 mod hosted;
 mod processes;

@@ -321,6 +321,11 @@ impl<'a> View<'a> {
         self.leader.meta.level.reached
     }
 
+    /// The level that the stores are told to write into their directories (C17).
+    pub fn demanded_level(&self) -> u32 {
+        self.leader.meta.level.demanded
+    }
+
     /// The users and roles (J5); the default without a record.
     pub fn policy(&self) -> PolicyRecord {
         self.leader.meta.policy.clone()

@@ -642,8 +642,8 @@ fn gc_passes_that_fail_are_a_problem_while_the_safe_point_moves() {
 #[test]
 fn a_store_below_the_level_of_its_cluster_is_a_problem() {
     let store = |store_id, program_level| StoreLevels { store_id, program_level, ..Default::default() };
-    let upgrade =
-        Upgrade { level: 1, newest_level: 1, stores: vec![store(1, Some(1)), store(2, Some(0)), store(3, None)] };
+    let stores = vec![store(1, Some(1)), store(2, Some(0)), store(3, None)];
+    let upgrade = Upgrade { level: 1, demanded_level: 1, newest_level: 1, stores };
     let found = find(&Poll { upgrade: Some(upgrade), ..collecting(|_, _| ()) });
     let found: Vec<_> = found.iter().map(|problem| (problem.kind, &problem.store_ids[..])).collect();
     assert_eq!(found, [(Kind::StoreTooOld, &[2][..])]);

@@ -2,8 +2,8 @@
 
 use axum::Json;
 use axum::extract::State;
-use metadata::{Change, StoreHealth, StoreView, View};
-use overview::upgrade::{StoreLevels, Upgrade};
+use metadata::{Change, CoordinatorError, StoreHealth, StoreView, View};
+use overview::upgrade::{HAS_BEGUN, StoreLevels, Upgrade};
 use serde_json::json;
 use services::pd::bridge::Bridge;
 use slog::info;
@@ -15,6 +15,7 @@ pub(super) async fn show(State(bridge): State<Bridge>) -> Answer {
     let query = |view: View<'_>| {
         Ok(Upgrade {
             level: view.level(),
+            demanded_level: view.demanded_level(),
             newest_level: level::NEWEST,
             stores: view.stores(true).map(levels).collect(),
         })
@@ -33,7 +34,15 @@ fn levels(store: StoreView<'_>) -> StoreLevels {
 }
 
 pub(super) async fn finish(State(bridge): State<Bridge>) -> Answer {
-    bridge.ask(|reply| Change::FinishUpgrade { reply }).await?;
+    match bridge.ask(|reply| Change::FinishUpgrade { reply }).await {
+        Err(CoordinatorError::Invalid { mut reason }) => {
+            if bridge.query(|view| Ok(view.demanded_level())).await? == level::NEWEST {
+                reason += &format!("; the finish {HAS_BEGUN}");
+            }
+            Err(CoordinatorError::Invalid { reason })
+        }
+        outcome => outcome,
+    }?;
     info!(bridge.logger(), "a step of the upgrade's end is done"; "cluster_level" => level::NEWEST);
     show(State(bridge)).await
 }
