@@ -174,6 +174,14 @@ groups:
           summary: "Check the disk and the network of the store that `raftyard ctl health` names: its replicas do not catch up."
           runbook: docs/alerts.md#regions-lack-a-replica
           runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#regions-lack-a-replica"
+      - alert: RaftyardOneReplica
+        expr: sum by (cluster) (raftyard_health_problems{kind="one-replica"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Raise replication.max-replicas to 3: the cluster has several stores, and only one replica of each key."
+          runbook: docs/alerts.md#regions-lack-a-replica
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#regions-lack-a-replica"
       - alert: RaftyardReplicasNotIsolated
         expr: sum by (cluster) (raftyard_health_problems{kind="not-isolated"}) > 0
         for: 15m

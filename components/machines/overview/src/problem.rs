@@ -8,6 +8,7 @@ mod collection;
 mod coordinator;
 mod damage;
 mod expiry;
+mod growth;
 mod isolation;
 mod outage;
 mod regions;
@@ -111,6 +112,8 @@ kinds! {
     StaleLocks = "stale-locks",
     /// Regions have fewer working voters than they should have.
     ReplicasMissing = "replicas-missing",
+    /// Several stores keep only one replica of each key.
+    OneReplica = "one-replica",
     /// The hosted coordinator has fewer working voters than it should have.
     CoordinatorVotersMissing = "coordinator-voters-missing",
     /// One location's failure takes more replicas of a region than it should.
@@ -226,6 +229,7 @@ pub(crate) fn find(poll: &Poll, summary: &RegionSummary, unix_ms: u64) -> Vec<Pr
     problems.extend(coordinator::find(poll));
     problems.extend(clients::find(poll));
     problems.extend(isolation::find(poll, summary));
+    problems.extend(growth::find(poll));
     problems.extend(timestamps::find(poll));
     problems.extend(watches::find(poll));
     problems.extend(expiry::find(poll));
