@@ -19,6 +19,18 @@ use types::causes::with_causes;
 
 use crate::MAX_ANSWER_BYTES;
 
+/// Names the cluster that a request to a status port is meant for. A port of another one answers 421.
+pub const CLUSTER_ID_HEADER: &str = "raftyard-cluster-id";
+/// The same for the store.
+pub const STORE_ID_HEADER: &str = "raftyard-store-id";
+
+/// Whom a request is meant for, as far as the caller knows that.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Receiver {
+    pub(crate) cluster: Option<u64>,
+    pub(crate) store: Option<u64>,
+}
+
 /// What is done with a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Method {
@@ -76,6 +88,14 @@ pub enum HttpError {
         /// What is wrong with which certificate.
         cause: String,
     },
+    /// Another process has the store's address now. The request had no effect.
+    #[error("{cause} ({address})")]
+    Misdirected {
+        /// Who was asked.
+        address: String,
+        /// Which process answers there.
+        cause: String,
+    },
     /// The request was taken, and no complete answer came. A command may have been carried out.
     #[error("{address} took the request and gave no answer: {cause}")]
     NoAnswer {
@@ -114,9 +134,27 @@ pub async fn request(
     wait: Duration,
     security: &Security,
 ) -> Result<Answer, HttpError> {
+    request_for(Receiver::default(), address, method, path, body, wait, security).await
+}
+
+/// [`request`] with the ids of its receiver.
+pub(crate) async fn request_for(
+    receiver: Receiver,
+    address: &str,
+    method: Method,
+    path: &str,
+    body: Option<Bytes>,
+    wait: Duration,
+    security: &Security,
+) -> Result<Answer, HttpError> {
     let host = authority(address).ok_or_else(|| HttpError::Address(address.to_owned()))?;
     let uri: Uri = path.parse().map_err(|_| HttpError::Address(format!("{address}{path}")))?;
-    let request = Request::builder().method(method.hyper()).uri(uri).header(HOST, host).header(CONNECTION, "close");
+    let mut request = Request::builder().method(method.hyper()).uri(uri).header(HOST, host).header(CONNECTION, "close");
+    for (name, id) in [(CLUSTER_ID_HEADER, receiver.cluster), (STORE_ID_HEADER, receiver.store)] {
+        if let Some(id) = id {
+            request = request.header(name, id);
+        }
+    }
     let request = if body.is_some() { request.header(CONTENT_TYPE, "application/json") } else { request };
     let request = request.body(Full::new(body.unwrap_or_default()));
     let request = request.map_err(|_| HttpError::Address(format!("{address}{path}")))?;

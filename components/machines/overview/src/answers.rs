@@ -98,6 +98,9 @@ pub struct DrainWait {
 pub struct StoreIdentity {
     /// Its id.
     pub id: u64,
+    /// The id of its cluster. pd-server and earlier releases do not tell it here.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cluster_id: Option<u64>,
     /// Where clients reach it.
     pub address: String,
     pub peer_address: String,

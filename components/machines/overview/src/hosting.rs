@@ -37,7 +37,13 @@ impl Hosting {
     /// The stores of the membership list, in the form in which the coordinator lists stores.
     pub fn membership_list(&self) -> Vec<Store> {
         let store = |Address { id, address, status_address }: Address| Store {
-            store: StoreIdentity { id, address, status_address, ..StoreIdentity::default() },
+            store: StoreIdentity {
+                id,
+                cluster_id: self.cluster_id,
+                address,
+                status_address,
+                ..StoreIdentity::default()
+            },
             ..Store::default()
         };
         self.stores.iter().cloned().map(store).collect()

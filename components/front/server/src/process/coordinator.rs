@@ -188,6 +188,7 @@ async fn start(
         services::port::serve(net::grpc::server(), routes, Box::pin(port.into_stream()), None),
         &logger,
     );
+    ports.status.identify(ident.cluster, None);
     ports.status.show(source, page);
     info!(logger, "coordinator serves";
         "cluster_id" => ident.cluster.0, "address" => &ports.address, "status_address" => &ports.status_address);

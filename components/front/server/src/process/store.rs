@@ -284,6 +284,7 @@ async fn start(
         logger,
     };
     let Hosting { hosted, routes, services, metrics: hosted_metrics, policy } = Hosting::open(parts).await?;
+    hosted.ident().into_iter().for_each(|ident| ports.status.identify(ident.cluster, Some(ident.store)));
     let survey = SurveyService::new(engines.clone(), description.clone(), Arc::clone(&addresses), hosted.clone());
     let routes = routes.add_service(survey.into_server());
     // Others may be waiting for this store: a founder for its seeds, or a new coordinator for a survey.
@@ -305,6 +306,7 @@ async fn start(
     drop(early);
     let objection = standing::objection(&hosted, &pd, &membership);
     let Membership { ident, unregistered } = membership;
+    ports.status.identify(ident.cluster, Some(ident.store));
 
     // The store adds its id to its own lines.
     let store_logger = logger.clone();

@@ -155,7 +155,7 @@ impl AskError {
     pub fn http(who: Whom, source: HttpError, is_command: bool) -> Self {
         match source {
             HttpError::Address(_) => Self::Address { who, source },
-            HttpError::Unreachable { .. } => Self::Unreachable { who, source },
+            HttpError::Unreachable { .. } | HttpError::Misdirected { .. } => Self::Unreachable { who, source },
             HttpError::NeedsTls(_) | HttpError::Distrusted { .. } => Self::Tls { source },
             HttpError::NoAnswer { .. } => Self::NoAnswer { who, source, is_command },
         }

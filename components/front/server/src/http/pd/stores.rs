@@ -129,6 +129,7 @@ fn shown(view: &View<'_>, store: &StoreView<'_>) -> Store {
     Store {
         store: StoreIdentity {
             id: description.id.0,
+            cluster_id: Some(view.cluster_id().0),
             address: description.address.clone(),
             peer_address: description.peer_address.clone(),
             status_address: description.status_address.clone(),

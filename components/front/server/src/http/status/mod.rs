@@ -28,7 +28,7 @@
 //!
 //! Keys are hex. Everything else is 404. Errors are `{"error": "…"}`: 400 for what is wrong, 404 for a region that is
 //! not here, 409 where the store does not lead the region (with `leader`, where it is known) or the region is not as it
-//! was thought to be, 503 for what may be tried again later.
+//! was thought to be, 421 for a request that names other ids (see `identity`), 503 for what may be tried again later.
 
 pub(crate) mod activity;
 mod collection;
@@ -39,6 +39,7 @@ mod engines;
 pub(crate) mod health;
 mod heat;
 mod history;
+mod identity;
 mod log_level;
 mod operations;
 pub(crate) mod page;
@@ -77,7 +78,7 @@ use services::access::Judge;
 use slog::Logger;
 use tokio::net::TcpListener;
 use tonic::codegen::Service;
-use types::RegionId;
+use types::{ClusterId, RegionId, StoreId};
 
 pub use collection::CollectionStatus;
 pub use config::shown;
@@ -90,6 +91,7 @@ pub use store::StoreStatus;
 pub(crate) use store::Watchers;
 pub(crate) use succession::Succession;
 
+use identity::Identity;
 use log_level::LogLevel;
 
 use super::Guard;
@@ -101,6 +103,8 @@ use super::guard::keep_out;
 #[derive(Clone)]
 pub struct StatusPort {
     shown: Arc<RwLock<Router>>,
+    /// `None` until the process knows its ids.
+    identity: Arc<RwLock<Option<Identity>>>,
     guard: Guard,
     log_level: LogLevel,
 }
@@ -108,7 +112,13 @@ pub struct StatusPort {
 impl StatusPort {
     /// A port that tells the status of `source`, and answers `others`. The `guard` keeps foreign web pages out.
     pub fn new(source: Arc<dyn StatusSource>, others: Router, guard: Guard) -> Self {
-        Self { shown: Arc::new(RwLock::new(router(source, others))), guard, log_level: LogLevel::default() }
+        let shown = Arc::new(RwLock::new(router(source, others)));
+        Self { shown, identity: Arc::default(), guard, log_level: LogLevel::default() }
+    }
+
+    /// Refuses requests for other ids from here on. A separate coordinator has no `store`.
+    pub(crate) fn identify(&self, cluster: ClusterId, store: Option<StoreId>) {
+        *self.identity.write() = Some(Identity { cluster, store });
     }
 
     /// Tells the status of another source from here on.
@@ -130,8 +140,11 @@ impl StatusPort {
         let guard = self.guard.clone();
         let security = judge.security().clone();
         let answer = async move |ConnectInfo(caller): ConnectInfo<Caller>, mut request: Request| -> Response {
+            let identity = *self.identity.read();
             let mut response = if let Err(refusal) = judge.admit(caller.0, request.method(), request.uri()) {
                 forbidden(&refusal, request.method()).into_response()
+            } else if let Some(Err(refusal)) = identity.map(|identity| identity.check(request.headers())) {
+                refusal.into_response()
             } else {
                 request.extensions_mut().insert(judge.clone());
                 request.extensions_mut().insert(self.log_level.clone());
