@@ -102,7 +102,7 @@ pub use client::database::{ConnectOptions, connect, connect_with};
 pub use embed::{Config, Database, Error, ErrorKind, Store, Table, Transaction};
 pub use embed::{backup, error_codes, leases, parts, table, watch};
 #[cfg(feature = "server")]
-pub use server::embedded::{Server, ServerConfig};
+pub use server::embedded::{DatabaseOptions, Server, ServerConfig};
 #[doc(hidden)]
 pub use {self::embedded::*, embed::*};
 

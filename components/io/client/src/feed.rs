@@ -9,6 +9,8 @@ use proto::feed::feed_client::FeedClient;
 use proto::feed::notices_client::NoticesClient;
 use proto::feed::watch_request::Start;
 use proto::feed::{HoldRequest, Notice, NoticesRequest, WatchRequest, WatchResponse};
+use proto::txn::HelloRequest;
+use proto::txn::layers_client::LayersClient;
 use runtime::clock::entropy_seed;
 use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
@@ -228,7 +230,17 @@ impl Servers {
 
     async fn connect(&self, server: &str) -> Result<Channel, Status> {
         let channel = net::grpc::connect(server, CONNECT_TIMEOUT, self.pd.security()).await;
-        channel.map_err(|error| Status::unavailable(error.to_string()))
+        let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
+        // The request of a watch names no cluster, and a server of another one would tell its own changes.
+        // No space of leases has this name. The name of one would start its reaper.
+        let hello = HelloRequest { cluster_id: self.pd.cluster_id().0, lease_space: Some(String::new()) };
+        match LayersClient::new(channel.clone()).hello(hello).await {
+            // An earlier release lacks the call. The watch tells a denial in better words.
+            Err(status) if !matches!(status.code(), Code::NotFound | Code::Unimplemented | Code::PermissionDenied) => {
+                Err(Status::unavailable(status.message()))
+            }
+            _ => Ok(channel),
+        }
     }
 
     /// Without an answer of the coordinator, the last list stays.

@@ -17,6 +17,8 @@
 //!   compare-and-swap with an unknown outcome is never sent again.
 //! - Each call ends by its deadline. Every cache and queue has a bound.
 //! - A region error guarantees that the request had no effect. Only then does the client send the request again.
+//! - A future or a stream that is no longer polled delays no other call: see `tasks`.
+//! - An address is no identity. A request names its cluster and its store, and another receiver refuses it.
 //!
 //! A store must never need this crate to serve raw reads and writes, because it must serve without a coordinator.
 //!
@@ -33,6 +35,8 @@ pub mod pd;
 pub mod raw;
 pub mod survey;
 
+mod tasks;
+
 /// Largest answer that is taken: a page of scanned pairs can be large.
 const MAX_ANSWER_BYTES: usize = 64 << 20;
 
@@ -40,6 +44,13 @@ const MAX_ANSWER_BYTES: usize = 64 << 20;
 fn denial(status: &tonic::Status) -> Option<String> {
     let sentence = status.message().trim_start_matches(rights::DENIED);
     (status.code() == tonic::Code::PermissionDenied).then(|| format!("{}{sentence}", rights::DENIED))
+}
+
+/// Whether a store or a coordinator has refused a request because it belongs to another cluster. It has then begun no
+/// request of this client. All releases, and TiKV's `pd-server`, say that only in words.
+fn is_for_other_cluster(status: &tonic::Status) -> bool {
+    matches!(status.code(), tonic::Code::InvalidArgument | tonic::Code::FailedPrecondition)
+        && ["request for cluster ", "mismatch cluster id"].iter().any(|words| status.message().starts_with(words))
 }
 
 pub use pd::{HeartbeatEvent, Layout, PdClient, PdConfig, PdError, RegionHeartbeats, RegionRoute, SplitReason};

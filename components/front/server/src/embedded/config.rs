@@ -25,7 +25,8 @@ pub struct ServerConfig {
 }
 
 impl ServerConfig {
-    /// A whole cluster of one server, at `127.0.0.1:20160`.
+    /// A whole cluster of one server, at `127.0.0.1:20160`. It keeps one replica of each key, also after more servers
+    /// have joined. Raise `replication.max-replicas` then.
     pub fn single(data_dir: impl Into<PathBuf>) -> Self {
         Self::new(None, Some(data_dir.into())).set("server.single", true)
     }

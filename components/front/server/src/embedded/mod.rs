@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{Builder, JoinHandle};
 
+pub use client::database::DatabaseOptions;
 use client::database::OwnServer;
 use client::{PdClient, PdConfig};
 use embed::{Database, Error, Pending, StoreFailure};
@@ -40,6 +41,7 @@ use crate::process::StoreNode;
 /// nothing that was acknowledged.
 pub struct Server {
     database: Database,
+    own: OwnServer,
     serving: Serving,
     thread: Arc<NodeThread>,
 }
@@ -90,13 +92,23 @@ impl Server {
         let thread = Arc::new(NodeThread { stop: Mutex::new(Some(stop)), thread: Some(thread) });
         let serving = start.await.expect("the start has panicked")?;
         let own = OwnServer { store: serving.store, has_cluster_ended };
-        let database = client::database::of_server(serving.pd.clone(), own, &serving.hello, thread.clone())?;
-        Ok(Self { database, serving, thread })
+        let database = client::database::of_server(serving.pd.clone(), own.clone(), &serving.hello, thread.clone())?;
+        Ok(Self { database, own, serving, thread })
     }
 
     /// The keys of the whole cluster. Stale reads go to this server's replicas.
     pub fn database(&self) -> Database {
         self.database.clone()
+    }
+
+    /// Opens a further database of this server, with options and with connections of its own. Open it once, and clone
+    /// it. [`shutdown`](Self::shutdown) does not [close](Database::close) it.
+    ///
+    /// # Errors
+    /// The kind `Invalid` for an unknown space of leases or an invalid name, and `Unavailable` if the cluster does not
+    /// answer within the timeout.
+    pub fn database_with(&self, options: DatabaseOptions) -> txn::TxnOperation<'static, Database> {
+        client::database::of_server_with(&self.serving.pd, self.own.clone(), options, self.thread.clone())
     }
 
     /// Where `raftyard ctl --pd` and clients reach the server.

@@ -2,13 +2,11 @@
 
 use std::num::NonZeroU64;
 
+pub use client::pd::NAME_PREFIX;
 use proto::{etcdserverpb, pdpb};
 use types::StoreId;
 
 use super::relay::Relay;
-
-/// A member of a hosted coordinator has this name, followed by the id of its store.
-pub const NAME_PREFIX: &str = "store-";
 
 /// What is wrong with the description of a member.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -14,7 +14,7 @@ use types::range::{HexKey, ReadableKey};
 use types::{RegionId, StoreId};
 
 use super::error::{AskError, Whom};
-use crate::http::{HttpError, Method, request};
+use crate::http::{HttpError, Method, Receiver, request_for};
 
 /// Where the coordinator has its paths for people.
 const PD_PREFIX: &str = "/pd/api/v1";
@@ -79,7 +79,7 @@ impl AdminClient {
         let mut of_store = None;
         let mut unanswered = Vec::new();
         for address in &self.pd {
-            let answer = self.ask(Whom::Pd, address, method, path, body.as_ref()).await;
+            let answer = self.ask(Receiver::default(), address, method, path, body.as_ref()).await;
             if let Some(failure) = answer.as_ref().err().and_then(AskError::unanswered) {
                 unanswered.push(failure.clone());
                 continue;
@@ -116,19 +116,22 @@ impl AdminClient {
         if address.is_empty() {
             return Err(AskError::NoStatusAddress(store.id()));
         }
-        self.ask(Whom::Store(store.id()), address, method, path, body).await
+        let receiver = Receiver { cluster: store.store.cluster_id, store: Some(store.store.id) };
+        self.ask(receiver, address, method, path, body).await
     }
 
+    /// A receiver without a store's id is the coordinator.
     pub(super) async fn ask(
         &self,
-        who: Whom,
+        receiver: Receiver,
         address: &str,
         method: Method,
         path: &str,
         body: Option<&Value>,
     ) -> Result<Value, AskError> {
+        let who = receiver.store.map_or(Whom::Pd, |store| Whom::Store(store.into()));
         let body = body.map(|body| Bytes::from(body.to_string()));
-        let asked = request(address, method, path, body, self.timeout, &self.security).await;
+        let asked = request_for(receiver, address, method, path, body, self.timeout, &self.security).await;
         let answer = asked.map_err(|error: HttpError| AskError::http(who, error, method != Method::Get))?;
         let read = serde_json::from_slice(&answer.body);
         if (200..300).contains(&answer.status) {
@@ -138,6 +141,10 @@ impl AdminClient {
         if answer.status == 404 && message == NO_PATH {
             return Err(AskError::Stranger { who, address: address.to_owned() });
         }
+        if answer.status == 421 {
+            let source = HttpError::Misdirected { address: address.to_owned(), cause: message };
+            return Err(AskError::Unreachable { who, source });
+        }
         Err(AskError::Refused { who, status: answer.status, message })
     }
 
@@ -146,8 +153,18 @@ impl AdminClient {
     /// # Errors
     /// See [`pd`](Self::pd).
     pub async fn stores(&self) -> Result<Vec<Store>, AskError> {
-        let stores: Stores = read(Whom::Pd, self.pd(Method::Get, "/stores", None).await?)?;
-        Ok(stores.stores)
+        let Stores { mut stores, .. } = read(Whom::Pd, self.pd(Method::Get, "/stores", None).await?)?;
+        self.add_cluster_id(&mut stores).await?;
+        Ok(stores)
+    }
+
+    /// pd-server and earlier releases list stores without the id of their cluster.
+    pub(super) async fn add_cluster_id(&self, stores: &mut [Store]) -> Result<(), AskError> {
+        if stores.iter().any(|store| store.store.cluster_id.is_none()) {
+            let id = self.pd_if_known("/cluster").await?.and_then(|cluster| cluster["id"].as_u64());
+            stores.iter_mut().for_each(|store| store.store.cluster_id = id);
+        }
+        Ok(())
     }
 
     /// The settings of placement that matter for health.
@@ -172,7 +189,9 @@ impl AdminClient {
     /// # Errors
     /// See [`pd`](Self::pd); there may be none with this id.
     pub async fn store(&self, store: StoreId) -> Result<Store, AskError> {
-        read(Whom::Pd, self.pd(Method::Get, &format!("/store/{store}"), None).await?)
+        let mut store = read(Whom::Pd, self.pd(Method::Get, &format!("/store/{store}"), None).await?)?;
+        self.add_cluster_id(std::slice::from_mut(&mut store)).await?;
+        Ok(store)
     }
 
     /// A region.
@@ -454,7 +473,7 @@ mod tests {
             _ => answer(path),
         }));
         let watch = crate::admin::Watch::new(&AdminClient::new(vec![own], Duration::ZERO), Vec::new);
-        let overview = overview::Overview::new(&watch.poll(&mut Vec::new()).await, 0);
+        let overview = overview::Overview::new(&watch.poller.poll(&mut Vec::new()).await, 0);
         server.abort();
         overview.problems.iter().map(|problem| problem.kind.name()).collect()
     }
@@ -478,6 +497,12 @@ mod tests {
         assert_eq!(kinds(no_sense).await, ["status-silent"]);
         let other = |path: &str| if path.contains("vitals") { (200, json!({ "store_id": 2 })) } else { released(path) };
         assert_eq!(kinds(other).await, ["status-silent"]);
+        let of_another_cluster = |path: &str| match path {
+            "/pd/api/v1/cluster" => (200, json!({ "id": 7 })),
+            "/status?vitals" => (200, json!({ "cluster_id": 8, "store_id": 1, "state": "serving" })),
+            _ => released(path),
+        };
+        assert_eq!(kinds(of_another_cluster).await, ["status-silent"]);
     }
 
     #[tokio::test]

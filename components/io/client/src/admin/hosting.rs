@@ -7,7 +7,7 @@ use types::{ClusterKind, StoreId};
 
 use super::cluster::{AdminClient, read};
 use super::error::{AskError, Whom};
-use crate::http::Method;
+use crate::http::{Method, Receiver};
 
 const COORDINATOR: &str = "/raftyard/coordinator";
 
@@ -69,7 +69,7 @@ impl AdminClient {
     }
 
     pub(super) async fn hosting_at(&self, address: &str) -> Result<Hosting, AskError> {
-        match self.ask(Whom::Pd, address, Method::Get, COORDINATOR, None).await {
+        match self.ask(Receiver::default(), address, Method::Get, COORDINATOR, None).await {
             // A coordinator in a process of its own does not have this path.
             Err(AskError::Stranger { .. } | AskError::Refused { status: 404, .. }) => Ok(Hosting::default()),
             answer => read(Whom::Pd, answer?),

@@ -65,7 +65,7 @@ impl AdminClient {
     }
 
     /// `None` from an earlier release that does not have the path.
-    async fn pd_if_known(&self, path: &str) -> Result<Option<serde_json::Value>, AskError> {
+    pub(super) async fn pd_if_known(&self, path: &str) -> Result<Option<serde_json::Value>, AskError> {
         match self.pd(Method::Get, path, None).await {
             Err(AskError::Stranger { .. } | AskError::Refused { status: 404 | 501, .. }) => Ok(None),
             answer => answer.map(Some),

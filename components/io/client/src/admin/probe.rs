@@ -23,19 +23,31 @@ pub const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) async fn probe(probes: &mut Probes, cluster: &AdminClient, stores: &[Store]) {
     let is_new =
         |store: &&Store| !probes.answers.contains_key(&store.id()) && !probes.unanswered.contains_key(&store.id());
-    let stores = stores.iter().filter(is_new).cloned().collect();
+    let new = stores.iter().filter(is_new).cloned().collect();
     // An earlier release ignores the question mark.
-    let gathered = Gathered::ask(cluster, stores, Method::Get, "/status?vitals").await;
+    let gathered = Gathered::ask(cluster, new, Method::Get, "/status?vitals").await;
     for (store, answer) in gathered.answers {
         match read::<StoreNow>(Whom::Store(store), answer) {
-            Ok(StoreNow { store_id: Some(other), .. }) if other != store.0 => {
-                probes.unanswered.insert(store, format!("store {other} answers at its address"));
-            }
             Ok(now) => _ = probes.answers.insert(store, now),
             Err(error) => _ = probes.unanswered.insert(store, error.cause()),
         }
     }
     probes.unanswered.extend(gathered.failed.into_iter().map(|(store, error)| (store, error.cause())));
+    // An earlier release answers whoever is meant. And the first probe of a poll may not have known the cluster's id.
+    for store in stores {
+        if let Some(owner) = probes.answers.get(&store.id()).and_then(|now| other_owner(store, now)) {
+            probes.answers.remove(&store.id());
+            probes.unanswered.insert(store.id(), format!("{owner} answers at its address"));
+        }
+    }
+}
+
+/// Who has given an answer, if that is not the store. A process that starts tells no ids yet.
+fn other_owner(store: &Store, now: &StoreNow) -> Option<String> {
+    if now.cluster_id != 0 && store.store.cluster_id.is_some_and(|own| own != now.cluster_id) {
+        return Some(format!("a server of another cluster ({})", now.cluster_id));
+    }
+    now.store_id.filter(|other| *other != store.store.id).map(|other| format!("store {other}"))
 }
 
 /// Asks these stores, of which the coordinator has just told.
@@ -78,7 +90,8 @@ pub fn annotate(answers: &mut [Value], overview: &Overview) {
 /// Corrects stores, as the coordinator tells them: it remembers the last leader of a region until another one reports.
 /// Adds the field `is_silent`.
 pub async fn mark_stores(cluster: &AdminClient, answers: &mut [Value]) {
-    let stores: Vec<Store> = answers.iter().filter_map(|answer| Store::deserialize(answer).ok()).collect();
+    let mut stores: Vec<Store> = answers.iter().filter_map(|answer| Store::deserialize(answer).ok()).collect();
+    let _store_ids_alone_must_do = cluster.add_cluster_id(&mut stores).await;
     let mut probes = probe_anew(cluster, &stores).await;
     // Only the other stores can tell a dead store from a status port that is out of reach.
     if probes.unanswered.len() > probes.silent.len()

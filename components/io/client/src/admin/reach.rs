@@ -48,8 +48,9 @@ impl AdminClient {
             let address = view.address_of(voter);
             questions.push(async move {
                 let Some(address) = address else { return Some(format!("store {voter}")) };
-                // A server with an empty disk may have taken the voter's address.
-                let is_there = quick.hosting_at(address).await.is_ok_and(|own| own.store_id == Some(voter));
+                // A server with an empty disk, or of another cluster, may have taken the voter's address.
+                let own = quick.hosting_at(address).await;
+                let is_there = own.is_ok_and(|own| own.store_id == Some(voter) && own.cluster_id == view.cluster_id);
                 (!is_there).then(|| address.to_owned())
             });
         }

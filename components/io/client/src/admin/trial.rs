@@ -65,12 +65,13 @@ async fn visit(
         Err(PdError::NoPd(_)) if !is_hosted => None,
         Err(PdError::Unreachable { cause, .. }) => Some(cause),
         Err(error) => Some(error.to_string()),
-        Ok((_, members)) => {
+        Ok(members) => {
             let named = members.header.map(|header| header.cluster_id);
             (is_hosted && named != poll.hosting.cluster_id).then(|| "a server of another cluster answers".to_owned())
         }
     };
-    (refusal, view.filter(|view| view.store_id == Some(store.store.id)).map(|view| view.stores))
+    let view = view.filter(|view| view.store_id == Some(store.store.id) && view.cluster_id == poll.hosting.cluster_id);
+    (refusal, view.map(|view| view.stores))
 }
 
 /// Connects to the leader, takes a timestamp, and looks up the first region. Gives the physical part of the timestamp.

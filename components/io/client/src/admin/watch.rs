@@ -11,8 +11,8 @@ use overview::answers::{Operator, Region, Store, StoreRegion};
 use overview::collection::GcState;
 use overview::hosting::Hosting;
 use overview::watches::HoldRow;
+use parking_lot::Mutex;
 use runtime::clock::{Clock, MonotonicClock, SystemWallClock, WallClock};
-use tokio::sync::Mutex;
 use tokio::time::sleep;
 use types::{ClusterKind, Instant, StoreId};
 
@@ -23,6 +23,7 @@ use super::gathered::Gathered;
 use super::probe::{STATUS_TIMEOUT, probe};
 use super::trial;
 use crate::http::Method;
+use crate::tasks::SingleFlight;
 
 /// Most regions in which problems are looked for. A cluster with more is not proven to be healthy.
 const MAX_REGIONS: usize = 250_000;
@@ -44,6 +45,11 @@ type AddressCache = Box<dyn Fn() -> Vec<Store> + Send + Sync>;
 
 /// Polls a cluster again and again. An overview is made once a second at most, for however many pages.
 pub struct Watch {
+    pub(super) poller: Arc<Poller>,
+    polling: SingleFlight<Arc<Overview>>,
+}
+
+pub(super) struct Poller {
     cluster: AdminClient,
     address_cache: AddressCache,
     clock: MonotonicClock,
@@ -62,27 +68,48 @@ impl Watch {
     pub fn new(cluster: &AdminClient, address_cache: impl Fn() -> Vec<Store> + Send + Sync + 'static) -> Self {
         let cluster = cluster.with_timeout(STATUS_TIMEOUT);
         let address_cache = Box::new(address_cache);
-        Self { cluster, address_cache, clock: MonotonicClock::new(), last: Mutex::default() }
+        let poller = Poller { cluster, address_cache, clock: MonotonicClock::new(), last: Mutex::default() };
+        Self { poller: Arc::new(poller), polling: SingleFlight::default() }
     }
 
     /// How the cluster is now, or was a moment ago. A new finding delays the answer until the finding has ended, at
     /// most for about [`GRACE`](overview::findings::GRACE).
     pub async fn overview(&self) -> Arc<Overview> {
-        // Callers that come meanwhile wait here and get the same overview.
-        let last = &mut *self.last.lock().await;
-        if let Some((overview, until)) = &last.overview
-            && self.clock.now() < *until
-        {
-            return Arc::clone(overview);
+        match self.polling.join(|| Box::pin(Arc::clone(&self.poller).overview())).await {
+            Some(overview) => overview,
+            // A runtime that shuts down drops its tasks in any order. The caller's task goes next.
+            None => std::future::pending().await,
         }
+    }
+
+    /// Asks all stores for a path of their status ports. Without the coordinator, those of the last poll are asked.
+    pub async fn ask_stores(&self, path: &str) -> Gathered {
+        let Poller { cluster, address_cache, last, .. } = &*self.poller;
+        let stores = cluster.stores().await.unwrap_or_else(|_| last.lock().stores.clone());
+        let stores = if stores.is_empty() { address_cache() } else { stores };
+        Gathered::ask(cluster, stores, Method::Get, path).await
+    }
+}
+
+impl Poller {
+    async fn overview(self: Arc<Self>) -> Arc<Overview> {
+        let (mut stores, mut findings) = {
+            let mut last = self.last.lock();
+            if let Some((overview, until)) = &last.overview
+                && self.clock.now() < *until
+            {
+                return Arc::clone(overview);
+            }
+            (last.stores.clone(), std::mem::take(&mut last.findings))
+        };
         let mut first = None;
         let overview = loop {
             let unix_ms = SystemWallClock.unix_ms();
-            let mut poll = self.poll(&mut last.stores).await;
+            let mut poll = self.poll(&mut stores).await;
             poll.trial = trial::run(&self.cluster, &poll).await;
             let now = self.clock.now();
-            last.findings.track(&mut poll, now);
-            if !last.findings.is_open(*first.get_or_insert(now)) {
+            findings.track(&mut poll, now);
+            if !findings.is_open(*first.get_or_insert(now)) {
                 if poll.needs_led() {
                     poll.led = self.led_regions(&poll).await;
                 }
@@ -91,18 +118,8 @@ impl Watch {
             sleep(AGAIN.max(AGAIN_BY_REGION * poll.regions.len() as u32)).await;
         };
         let until = self.clock.now() + FRESH.max(FRESH_BY_REGION * overview.regions_checked as u32);
-        last.overview = Some((Arc::clone(&overview), until));
+        *self.last.lock() = Last { stores, findings, overview: Some((Arc::clone(&overview), until)) };
         overview
-    }
-
-    /// Asks all stores for a path of their status ports. Without the coordinator, those of the last poll are asked.
-    pub async fn ask_stores(&self, path: &str) -> Gathered {
-        let stores = match self.cluster.stores().await {
-            Ok(stores) => stores,
-            Err(_) => self.last.lock().await.stores.clone(),
-        };
-        let stores = if stores.is_empty() { (self.address_cache)() } else { stores };
-        Gathered::ask(&self.cluster, stores, Method::Get, path).await
     }
 
     /// Asks for all paths of HTTP once. `known` are the stores of the previous poll.
@@ -134,6 +151,9 @@ impl Watch {
         if known.is_empty() && regions.is_err() {
             *known = hosting.as_ref().map(Hosting::membership_list).unwrap_or_default();
         }
+        // The address cache has no id of the cluster.
+        let cluster_id = hosting.as_ref().ok().and_then(|hosting| hosting.cluster_id);
+        known.iter_mut().for_each(|store| store.store.cluster_id = store.store.cluster_id.or(cluster_id));
         // Those that have joined since are asked now. Those that have left have no say.
         probe(&mut poll.probes, &self.cluster, known).await;
         poll.probes.answers.retain(|id, _| known.iter().any(|store| store.id() == *id));

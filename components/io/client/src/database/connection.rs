@@ -51,6 +51,7 @@ impl Drop for Background {
 }
 
 /// The server in this process.
+#[derive(Clone)]
 pub struct OwnServer {
     /// Its store.
     pub store: StoreId,

@@ -63,6 +63,24 @@ impl Default for ConnectOptions {
     }
 }
 
+/// The choices of `Server::database_with`. Write `..Default::default()` behind the fields that you set.
+#[derive(Clone, Debug)]
+pub struct DatabaseOptions {
+    /// As [`ConnectOptions::timeout`].
+    pub timeout: Duration,
+    /// As [`ConnectOptions::lease_space`].
+    pub lease_space: Option<String>,
+    /// As [`ConnectOptions::name`].
+    pub name: Option<String>,
+}
+
+impl Default for DatabaseOptions {
+    fn default() -> Self {
+        let ConnectOptions { timeout, lease_space, name, .. } = ConnectOptions::default();
+        Self { timeout, lease_space, name }
+    }
+}
+
 /// Connects to a transactional cluster. Give the `host:port` of some servers; the client finds the others.
 ///
 /// # Errors
@@ -88,7 +106,7 @@ fn dial(addresses: Vec<String>, options: ConnectOptions) -> TxnOperation<'static
     let ConnectOptions { security, timeout, one_address, lease_space, name, logger } = options;
     let config = PdConfig { security, one_address, name, ..PdConfig::new(addresses) };
     Pending::new(Box::pin(async move {
-        config.name.as_deref().map_or(Ok(()), check_name)?;
+        check_name("ConnectOptions", config.name.as_deref())?;
         let background = Background::start()?;
         let servers = await_servers(config, lease_space.clone(), timeout, logger);
         let (links, hello) = background.entered(Box::pin(servers)).await?;
@@ -96,13 +114,12 @@ fn dial(addresses: Vec<String>, options: ConnectOptions) -> TxnOperation<'static
     }))
 }
 
-fn check_name(name: &str) -> Result<(), Error> {
+fn check_name(options: &str, name: Option<&str>) -> Result<(), Error> {
+    let Some(name) = name else { return Ok(()) };
     if (1..=MAX_NAME_BYTES).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Ok(());
     }
-    Err(invalid(&format!(
-        "ConnectOptions::name is {name:?}: give 1 to {MAX_NAME_BYTES} ASCII characters, without spaces"
-    )))
+    Err(invalid(&format!("{options}::name is {name:?}: give 1 to {MAX_NAME_BYTES} ASCII characters, without spaces")))
 }
 
 async fn await_servers(
@@ -173,6 +190,41 @@ pub fn of_server(
 ) -> Result<Database, Error> {
     let connection = Connection::new(Background::start()?, links_to(pd), Some(own));
     Ok(open(connection, hello, None, ConnectOptions::default().timeout, server))
+}
+
+/// [`of_server`] with options and with connections of its own. It asks a store for the space of leases.
+///
+/// # Errors
+/// `Unreachable` if no store answers within the timeout. `Request` for an unknown space or an invalid name.
+pub fn of_server_with(
+    pd: &PdClient,
+    own: OwnServer,
+    options: DatabaseOptions,
+    server: Arc<dyn Send + Sync>,
+) -> TxnOperation<'static, Database> {
+    let DatabaseOptions { timeout, lease_space, name } = options;
+    let pd = pd.named(name);
+    Pending::new(Box::pin(async move {
+        check_name("DatabaseOptions", pd.client_name())?;
+        let background = Background::start()?;
+        let links = links_to(pd);
+        let hello = background.entered(Box::pin(await_hello(&links, lease_space.as_deref(), timeout))).await?;
+        Ok(open(Connection::new(background, links, Some(own)), &hello, lease_space, timeout, server))
+    }))
+}
+
+async fn await_hello(links: &GrpcLinks, space: Option<&str>, limit: Duration) -> Result<HelloResponse, Error> {
+    let mut cause = "no store has answered".to_owned();
+    let tries = async {
+        loop {
+            match links.hello(space).await {
+                Err(Error::Unreachable { reason }) => cause = reason,
+                answer => return check(answer?),
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    };
+    timeout(limit, tries).await.unwrap_or_else(|_| Err(Error::Unreachable { reason: cause }))
 }
 
 /// The database of a tool, which runs in a tokio runtime. Without `hello` it has no leases, and works with all

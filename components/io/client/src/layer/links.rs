@@ -25,7 +25,7 @@ use crate::forwarding::REFUSED;
 use crate::pd::PdClient;
 use crate::raw::ClientConfig;
 use crate::raw::retry::Failure;
-use crate::raw::stores::{SendError, Store, Stores};
+use crate::raw::stores::{SendError, Store, Stores, unary};
 
 /// A larger request goes alone. On a stream it would delay the other calls, and its refusal would end them all.
 const MAX_SHARED_BYTES: usize = 64 << 10;
@@ -151,6 +151,8 @@ impl GrpcLinks {
         let is_from_client = self.is_client;
         let from_store_id = self.from.0;
         Box::pin(async move {
+            // A call for the store itself has no peer, and must name the store all the same.
+            let names_store = call.header.peer_id.is_some() || call.is_for_store();
             let Call { header, deadline, is_background, request } = call;
             // The caller tries another peer then.
             let not_sent = RequestError::NotLeader { region: header.region_id, leader: None };
@@ -166,7 +168,7 @@ impl GrpcLinks {
                 cluster_id: cluster.0,
                 region_id: header.region_id.0,
                 region_epoch: Some(header.epoch.into()),
-                peer: header.peer_id.map(|_| peer),
+                peer: names_store.then_some(peer),
                 term: header.term.map_or(0, |term| term.0),
                 max_execution_duration_ms: left_ms.map_or(0, |left_ms| u64::try_from(left_ms).unwrap_or(u64::MAX)),
                 ..Context::default()
@@ -179,20 +181,18 @@ impl GrpcLinks {
                 is_from_client,
                 from_store_id,
             };
-            let (status, error) = match exchange(&store, request).await {
-                Ok(response) => return wire::outcome(header.region_id, response),
-                // A store of another cluster has taken the address.
-                Err(SendError::Refused(status)) if status.code() == Code::FailedPrecondition => (status, not_sent),
-                Err(SendError::Refused(status)) => return Err(refused(to, &status)),
-                Err(SendError::NotSent(status)) => (status, not_sent),
-                Err(SendError::Broken(status)) => {
-                    (status, RequestError::Undetermined { reason: "the connection to the store broke" })
+            let outcome = match exchange(&store, request).await.inspect_err(|error| stores.failed(&store, error)) {
+                Ok(response) => wire::outcome(header.region_id, response),
+                Err(SendError::Refused(status)) => Err(refused(to, &status)),
+                Err(SendError::NotSent(_)) => Err(not_sent),
+                Err(SendError::Broken(_)) => {
+                    Err(RequestError::Undetermined { reason: "the connection to the store broke" })
                 }
             };
-            if matches!(status.code(), Code::Unavailable | Code::FailedPrecondition) {
+            if let Err(RequestError::StoreNotMatch { .. }) = outcome {
                 stores.forget(&store);
             }
-            Err(error)
+            outcome
         })
     }
 }
@@ -209,8 +209,8 @@ async fn exchange(store: &Store, request: LayerRequest) -> Result<LayerResponse,
     }
     // The store bounds its answers.
     let mut stub = LayersClient::new(store.channel()).max_decoding_message_size(usize::MAX);
-    // In a box, because each call on the stream would otherwise carry this large future.
-    Ok(Box::pin(stub.call(store.host.request(request))).await?.into_inner())
+    let request = store.host.request(request);
+    unary(Box::pin(async move { stub.call(request).await })).await
 }
 
 fn refused(store: StoreId, status: &Status) -> RequestError {

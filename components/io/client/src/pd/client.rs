@@ -17,13 +17,13 @@ use tonic::transport::Channel;
 use tonic::{Response, Status};
 use types::{ClusterId, ClusterKind, InstanceId, KeyRange, Peer, RegionDescriptor, RegionId, StoreId};
 
-use crate::MAX_ANSWER_BYTES;
 use crate::pd::answer::{Answer, call, checked};
 use crate::pd::config::PdConfig;
 use crate::pd::error::PdError;
 use crate::pd::heartbeats::RegionHeartbeats;
 use crate::pd::leader::LeaderCaller;
 use crate::pd::timestamps::IdleStreams;
+use crate::{MAX_ANSWER_BYTES, is_for_other_cluster};
 
 /// A key above all that are likely: where the search for the last region begins.
 const HIGH_KEY: [u8; 64] = [0xFF; 64];
@@ -81,8 +81,14 @@ impl PdClient {
         Self::new(LeaderCaller::of_cluster(config, cluster.0, logger))
     }
 
-    fn new(caller: LeaderCaller) -> Self {
-        Self { caller: Arc::new(caller), idle_streams: Arc::default(), lacks_gc_state: Arc::default() }
+    /// Another client of this cluster, with a name and with connections of its own.
+    pub(crate) fn named(&self, name: Option<String>) -> Self {
+        let config = PdConfig { name, endpoints: self.caller.addresses(), ..self.caller.config().clone() };
+        Self::of_cluster(config, self.cluster_id(), self.logger().clone())
+    }
+
+    fn new(caller: Arc<LeaderCaller>) -> Self {
+        Self { caller, idle_streams: Arc::default(), lacks_gc_state: Arc::default() }
     }
 
     /// The cluster that the coordinator is of.
@@ -98,7 +104,6 @@ impl PdClient {
     /// stream of region heartbeats is opened anew. Call it inside a runtime, for each new term of a hosted coordinator
     /// (C7).
     pub fn follow(&self, address: &str) {
-        self.idle_streams.clear();
         self.caller.follow(address);
     }
 
@@ -180,7 +185,7 @@ impl PdClient {
         let cluster_id = self.caller.cluster_id();
         let answer = self
             .caller
-            .call(CALL, |channel| async move {
+            .call(CALL, |channel, _| async move {
                 CoordinatorClient::new(channel)
                     .decide_kind(DecideKindRequest { cluster_id, wish: wish.to_string() })
                     .await
@@ -209,6 +214,7 @@ impl PdClient {
     pub async fn list_stores(&self, exclude_tombstone_stores: bool) -> Result<Vec<metapb::Store>, PdError> {
         let request = pdpb::GetAllStoresRequest { header: None, exclude_tombstone_stores };
         let answer = call!(self, "GetAllStores", get_all_stores, request).await?;
+        self.caller.note_stores(&answer.stores);
         Ok(answer.stores)
     }
 
@@ -310,7 +316,7 @@ impl PdClient {
         let request = GetLayoutRequest { cluster_id, store_id: store.0, instance: instance.0 };
         let answer = self
             .caller
-            .call(CALL, |channel| async move {
+            .call(CALL, |channel, _| async move {
                 let mut coordinator = CoordinatorClient::new(channel).max_decoding_message_size(MAX_ANSWER_BYTES);
                 coordinator.get_layout(request).await
             })
@@ -328,8 +334,11 @@ impl PdClient {
     /// When it cannot be reached.
     pub async fn is_coordinator(&self) -> Result<bool, PdError> {
         // A call of its own, for no cluster: it is refused there before anything is done, and not known elsewhere.
-        let asked = self.caller.call("GetLayout", |channel| async move {
-            CoordinatorClient::new(channel).get_layout(GetLayoutRequest::default()).await
+        let asked = self.caller.call("GetLayout", |channel, _| async move {
+            match CoordinatorClient::new(channel).get_layout(GetLayoutRequest::default()).await {
+                Err(status) if is_for_other_cluster(&status) => Ok(Response::new(Default::default())),
+                answer => answer,
+            }
         });
         match asked.await {
             Err(error) if error.is_retryable() => Err(error),
@@ -343,7 +352,7 @@ impl PdClient {
         let cluster_id = self.caller.cluster_id();
         let request = ConfirmBootstrapRequest { cluster_id, store_id: store.0, instance: instance.0 };
         self.caller
-            .call("ConfirmBootstrap", |channel| async move {
+            .call("ConfirmBootstrap", |channel, _| async move {
                 CoordinatorClient::new(channel).confirm_bootstrap(request).await
             })
             .await?;
@@ -356,8 +365,8 @@ impl PdClient {
         F: Fn(Stub, pdpb::RequestHeader) -> Fut,
         Fut: Future<Output = Result<Response<R>, Status>>,
     {
-        let header = pdpb::RequestHeader { cluster_id: self.caller.cluster_id(), ..Default::default() };
-        let send = |channel| send(Stub::new(channel).max_decoding_message_size(MAX_ANSWER_BYTES), header.clone());
+        let send =
+            |channel, _| send(Stub::new(channel).max_decoding_message_size(MAX_ANSWER_BYTES), self.caller.header());
         checked(call, self.caller.call(call, send).await?)
     }
 }

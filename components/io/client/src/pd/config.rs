@@ -16,6 +16,8 @@ pub struct PdConfig {
     pub attempt_timeout: Duration,
     /// Longest wait for a call with all of its attempts.
     pub request_timeout: Duration,
+    /// How often the client asks for the present members, and goes to their leader.
+    pub refresh_period: Duration,
     /// Pause before the first repetition; it doubles with each further one.
     pub backoff_min: Duration,
     /// Longest pause between two attempts.
@@ -40,6 +42,7 @@ impl PdConfig {
             connect_timeout: limits::CONNECT_TIMEOUT,
             attempt_timeout: Duration::from_secs(2),
             request_timeout: Duration::from_secs(5),
+            refresh_period: Duration::from_secs(10),
             backoff_min: limits::BACKOFF_MIN,
             backoff_max: limits::BACKOFF_MAX,
             heartbeat_queue: 64 << 10,

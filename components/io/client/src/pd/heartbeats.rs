@@ -117,7 +117,7 @@ impl Task {
             return (Status::cancelled("the receiver of the orders is gone"), false);
         }
         let (outgoing, body) = mpsc::channel(IN_FLIGHT);
-        let header = RequestHeader { cluster_id: self.caller.cluster_id(), ..Default::default() };
+        let header = self.caller.header();
         let mut answered = false;
         let end = tokio::select! {
             end = forward(&mut self.waiting, outgoing, header) => end,

@@ -1,29 +1,31 @@
 //! Which member of the coordinator answers, and how it is found again.
 
-use std::error::Error;
+use std::cmp::Reverse;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use net::{DialError, grpc, host_and_port};
+use net::{grpc, host_and_port};
 use parking_lot::RwLock;
+use proto::metapb;
 use proto::pdpb::pd_client::PdClient as Stub;
-use proto::pdpb::{GetMembersRequest, GetMembersResponse, Member};
+use proto::pdpb::{GetAllStoresRequest, RequestHeader};
 use slog::Logger;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 use types::backoff::Backoff;
-use types::causes::with_causes;
 
-use crate::denial;
-use crate::pd::answer::checked;
 use crate::pd::config::PdConfig;
 use crate::pd::error::PdError;
+use crate::pd::search::{Found, MAX_LEARNED, ask_over, find, refusal, told};
+use crate::tasks::{AbortOnDrop, SingleFlight};
+use crate::{MAX_ANSWER_BYTES, is_for_other_cluster};
 
-/// Most addresses of members that are remembered beside the configured endpoints.
-const MAX_LEARNED: usize = 32;
+/// Most addresses of stores that are remembered for a search.
+const MAX_STORES: usize = 8;
 
 /// Finds the leader, and calls it until it answers or the deadline passes.
 pub(crate) struct LeaderCaller {
@@ -31,43 +33,35 @@ pub(crate) struct LeaderCaller {
     logger: Logger,
     cluster_id: u64,
     current: RwLock<Current>,
-    /// Held while the leader is looked for, so that one caller of many does it.
-    search: tokio::sync::Mutex<()>,
+    search: SingleFlight<Result<bool, PdError>>,
     followed: Notify,
 }
 
+#[derive(Default)]
 struct Current {
-    /// `None` until a leader was found.
-    channel: Option<Channel>,
-    /// Grows with each new leader.
+    /// The connection and its address; `None` until a leader was found.
+    leader: Option<(Channel, String)>,
+    /// Grows with each new connection.
     generation: u64,
     /// Addresses that members named.
-    learned: Vec<String>,
-}
-
-impl Current {
-    fn led_by(found: Found, generation: u64) -> Self {
-        Self { channel: Some(found.channel), generation, learned: found.addresses }
-    }
-}
-
-/// What an endpoint told.
-struct Found {
-    channel: Channel,
-    cluster_id: u64,
-    addresses: Vec<String>,
+    members: Vec<String>,
+    is_hosted: bool,
+    /// The addresses of the newest stores, under a hosted coordinator. A store is known long before it is a member.
+    stores: Vec<String>,
+    /// The task of [`refresh`].
+    refresher: Option<AbortOnDrop>,
 }
 
 impl LeaderCaller {
     /// Looks for the leader until the timeout passes.
-    pub(crate) async fn connect(config: PdConfig, timeout: Duration, logger: Logger) -> Result<Self, PdError> {
+    pub(crate) async fn connect(config: PdConfig, timeout: Duration, logger: Logger) -> Result<Arc<Self>, PdError> {
         let deadline = Instant::now() + timeout;
         let mut backoff = backoff(&config);
         loop {
             match find(&config, &config.endpoints, None).await {
                 Ok(found) => {
                     let caller = Self::of_cluster(config, found.cluster_id, logger);
-                    *caller.current.write() = Current::led_by(found, 0);
+                    caller.adopt(found, 0, true);
                     return Ok(caller);
                 }
                 // Time does not make another process of it.
@@ -81,9 +75,14 @@ impl LeaderCaller {
     }
 
     /// Looks for the leader at the first call, and takes no other cluster's.
-    pub(crate) fn of_cluster(config: PdConfig, cluster_id: u64, logger: Logger) -> Self {
-        let current = RwLock::new(Current { channel: None, generation: 0, learned: Vec::new() });
-        Self { config, logger, cluster_id, current, search: tokio::sync::Mutex::default(), followed: Notify::new() }
+    pub(crate) fn of_cluster(config: PdConfig, cluster_id: u64, logger: Logger) -> Arc<Self> {
+        let (current, search, followed) = Default::default();
+        Arc::new(Self { config, logger, cluster_id, current, search, followed })
+    }
+
+    /// The header of each request.
+    pub(crate) fn header(&self) -> RequestHeader {
+        RequestHeader { cluster_id: self.cluster_id, ..Default::default() }
     }
 
     pub(crate) fn cluster_id(&self) -> u64 {
@@ -101,7 +100,7 @@ impl LeaderCaller {
     /// The connection to the leader, if one was ever found, and its generation.
     pub(crate) fn current(&self) -> (Option<Channel>, u64) {
         let current = self.current.read();
-        (current.channel.clone(), current.generation)
+        (current.leader.as_ref().map(|(channel, _)| channel.clone()), current.generation)
     }
 
     /// See [`PdClient::follow`](super::PdClient::follow).
@@ -110,10 +109,10 @@ impl LeaderCaller {
             return;
         };
         let mut current = self.current.write();
-        (current.channel, current.generation) = (Some(channel), current.generation + 1);
-        current.learned.retain(|known| known != address);
-        current.learned.truncate(MAX_LEARNED - 1);
-        current.learned.insert(0, address.to_owned());
+        (current.leader, current.generation) = (Some((channel, address.to_owned())), current.generation + 1);
+        current.members.retain(|known| known != address);
+        current.members.truncate(MAX_LEARNED - 1);
+        current.members.insert(0, address.to_owned());
         drop(current);
         self.followed.notify_waiters();
     }
@@ -123,10 +122,11 @@ impl LeaderCaller {
         self.followed.notified()
     }
 
-    /// Calls the leader. What may pass is tried again, with a search for the leader between two attempts.
-    pub(crate) async fn call<R, F, Fut>(&self, call: &'static str, send: F) -> Result<R, PdError>
+    /// Calls the leader. What may pass is tried again, with a search for the leader between two attempts. `send`
+    /// gets the connection and its generation.
+    pub(crate) async fn call<R, F, Fut>(self: &Arc<Self>, call: &'static str, send: F) -> Result<R, PdError>
     where
-        F: Fn(Channel) -> Fut,
+        F: Fn(Channel, u64) -> Fut,
         Fut: Future<Output = Result<Response<R>, Status>>,
     {
         let deadline = Instant::now() + self.config.request_timeout;
@@ -138,7 +138,7 @@ impl LeaderCaller {
             let attempt = async {
                 let Some(channel) = channel else { return Err(None) };
                 let limit = (Instant::now() + self.config.attempt_timeout).min(deadline);
-                match timeout_at(limit, send(channel)).await {
+                match timeout_at(limit, send(channel, generation)).await {
                     Ok(Ok(answer)) => Ok(Ok(answer.into_inner())),
                     Ok(Err(status)) if !may_pass(&self.config, &status) => Ok(Err(refusal(call, &status))),
                     Ok(Err(status)) => Err(Some(told(&status))),
@@ -161,7 +161,7 @@ impl LeaderCaller {
 
     /// Looks for the leader, and pauses before the next attempt. `cause` has ended the last attempt, if there was one.
     fn prepare<'a>(
-        &'a self,
+        self: &'a Arc<Self>,
         call: &'static str,
         cause: Option<String>,
         generation: u64,
@@ -192,20 +192,18 @@ impl LeaderCaller {
 
     /// Looks for the leader, unless another caller found one since `generation`. False when there is none just now:
     /// then the old one stays.
-    pub(crate) async fn search(&self, generation: u64) -> Result<bool, PdError> {
-        let _searching = self.search.lock().await;
+    pub(crate) async fn search(self: &Arc<Self>, generation: u64) -> Result<bool, PdError> {
         if self.current.read().generation != generation {
             return Ok(true);
         }
-        let mut endpoints = self.config.endpoints.clone();
-        endpoints.extend(self.current.read().learned.iter().cloned());
-        match find(&self.config, &endpoints, Some(self.cluster_id)).await {
+        let search = self.search.join(|| Box::pin(Arc::clone(self).ask_all(generation)));
+        search.await.unwrap_or(Ok(false))
+    }
+
+    async fn ask_all(self: Arc<Self>, generation: u64) -> Result<bool, PdError> {
+        match find(&self.config, &self.addresses(), Some(self.cluster_id)).await {
             Ok(found) => {
-                let mut current = self.current.write();
-                // A leader that was named during the search is the newer one.
-                if current.generation == generation {
-                    *current = Current::led_by(found, generation + 1);
-                }
+                self.adopt(found, generation, true);
                 Ok(true)
             }
             Err(error @ PdError::OtherCluster { .. }) => Err(error),
@@ -216,6 +214,79 @@ impl LeaderCaller {
             }
         }
     }
+
+    /// All addresses that may name the leader, each once.
+    pub(crate) fn addresses(&self) -> Vec<String> {
+        let current = self.current.read();
+        let mut addresses = self.config.endpoints.clone();
+        for address in current.members.iter().chain(&current.stores) {
+            if addresses.iter().all(|known| host_and_port(known) != host_and_port(address)) {
+                addresses.push(address.clone());
+            }
+        }
+        addresses
+    }
+
+    /// Takes the answer to a question that has begun in `generation`.
+    fn adopt(self: &Arc<Self>, found: Found, generation: u64, is_new_connection: bool) {
+        let mut current = self.current.write();
+        // A leader that was named meanwhile is the newer one.
+        if current.generation != generation {
+            return;
+        }
+        current.generation += u64::from(is_new_connection);
+        current.leader = Some((found.channel, found.address));
+        (current.members, current.is_hosted) = (found.members, found.is_hosted);
+        // The task ends with its runtime, and the client may go on in another one.
+        if !self.config.one_address && current.refresher.as_ref().is_none_or(|task| task.0.is_finished()) {
+            let task = tokio::spawn(refresh(Arc::downgrade(self), self.config.refresh_period));
+            current.refresher = Some(AbortOnDrop(task.abort_handle()));
+        }
+    }
+
+    /// Remembers where the newest of the cluster's stores are.
+    pub(crate) fn note_stores(&self, stores: &[metapb::Store]) {
+        let mut live = Vec::from_iter(stores.iter().filter(|store| store.state() != metapb::StoreState::Tombstone));
+        // A newer store has a higher id (C16).
+        live.sort_by_key(|store| Reverse(store.id));
+        let mut current = self.current.write();
+        if current.is_hosted && !live.is_empty() {
+            current.stores = live.into_iter().take(MAX_STORES).map(|store| store.address.clone()).collect();
+        }
+    }
+
+    /// Learns the present members and stores, and goes to the present leader.
+    async fn look_around(self: &Arc<Self>) {
+        let (leader, generation) = {
+            let current = self.current.read();
+            (current.leader.clone(), current.generation)
+        };
+        let Some((channel, address)) = leader else { return };
+        let Ok(found) = ask_over(&self.config, channel, &address, Some(self.cluster_id)).await else {
+            // Only the next call has a caller for the error.
+            return drop(self.search(generation).await);
+        };
+        let mut stub = Stub::new(found.channel.clone()).max_decoding_message_size(MAX_ANSWER_BYTES);
+        let is_hosted = found.is_hosted;
+        let has_moved = found.address != address;
+        self.adopt(found, generation, has_moved);
+        let request = GetAllStoresRequest { header: Some(self.header()), exclude_tombstone_stores: true };
+        if is_hosted && let Ok(Ok(answer)) = timeout(self.config.attempt_timeout, stub.get_all_stores(request)).await {
+            self.note_stores(&answer.into_inner().stores);
+        }
+    }
+}
+
+/// A former leader forwards all calls (C9), so no failure starts a search before it is gone. By then all addresses that
+/// the client knows may be gone too.
+fn refresh(caller: Weak<LeaderCaller>, period: Duration) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        loop {
+            sleep(period).await;
+            let Some(caller) = caller.upgrade() else { return };
+            caller.look_around().await;
+        }
+    })
 }
 
 /// Back-off between attempts. Its chance need not be reproducible, only different between callers.
@@ -239,107 +310,6 @@ fn may_pass(config: &PdConfig, status: &Status) -> bool {
             | Code::Aborted
             | Code::Internal
             | Code::ResourceExhausted
-    ) || config.retries_denials && status.code() == Code::PermissionDenied
-}
-
-fn refusal(call: &'static str, status: &Status) -> PdError {
-    PdError::Status {
-        call,
-        code: status.code(),
-        message: denial(status).unwrap_or_else(|| status.message().to_owned()),
-    }
-}
-
-/// Asks the endpoints one after the other who leads, and connects to the leader. The leader of another cluster than
-/// `expected` is skipped: an address may have a new owner (C7).
-async fn find(config: &PdConfig, endpoints: &[String], expected: Option<u64>) -> Result<Found, PdError> {
-    let mut last = None;
-    for address in endpoints {
-        let found = ask(config, address).await.and_then(|found| match expected {
-            Some(expected) if expected != found.cluster_id => {
-                Err(PdError::OtherCluster { expected, found: found.cluster_id })
-            }
-            _ => Ok(found),
-        });
-        match found {
-            Ok(found) => return Ok(found),
-            Err(error @ PdError::BadEndpoint(_)) => return Err(error),
-            Err(error) if error.is_denied() => return Err(error),
-            // A coordinator that is silent may come back.
-            Err(PdError::NoPd(_) | PdError::OtherCluster { .. }) if last.is_some() => {}
-            Err(error) => last = Some(error),
-        }
-    }
-    Err(match last {
-        Some(PdError::Unreachable { call, cause, .. }) => {
-            PdError::Unreachable { call, cause, endpoints: config.endpoints.clone() }
-        }
-        other => other.unwrap_or(PdError::NoEndpoints),
-    })
-}
-
-/// Whether a process does not know the coordinator's service. A status port answers 404 with a body, and tonic reports
-/// that only in the words of a protocol error.
-fn is_stranger(status: &Status) -> bool {
-    status.code() == Code::Unimplemented || status.message().ends_with("status: 404 Not Found")
-}
-
-/// A client's first question, at one address.
-pub(crate) async fn members_at(config: &PdConfig, address: &str) -> Result<(Channel, GetMembersResponse), PdError> {
-    const CALL: &str = "GetMembers";
-    let channel = connect(config, address).await?;
-    let members = match get_members(channel.clone(), config.attempt_timeout).await {
-        Err(status) if is_stranger(&status) => return Err(PdError::NoPd(address.to_owned())),
-        Err(status) if denial(&status).is_some() && !config.retries_denials => return Err(refusal(CALL, &status)),
-        members => checked(CALL, members.map_err(|status| unreachable(CALL, told(&status), address))?),
-    };
-    // A member that is about to begin or to end refuses even this.
-    Ok((channel, members.map_err(|error| unreachable(CALL, error.to_string(), address))?))
-}
-
-async fn ask(config: &PdConfig, address: &str) -> Result<Found, PdError> {
-    let (channel, members) = members_at(config, address).await?;
-    let cluster_id = members.header.map_or(0, |header| header.cluster_id);
-    if config.one_address {
-        return Ok(Found { channel, cluster_id, addresses: Vec::new() });
-    }
-    let addresses = addresses(&members.members);
-    let leader = members.leader.unwrap_or_default();
-    if leader.client_urls.iter().any(|url| host_and_port(url) == host_and_port(address)) {
-        return Ok(Found { channel, cluster_id, addresses });
-    }
-    for url in &leader.client_urls {
-        if let Ok(channel) = connect(config, url).await {
-            return Ok(Found { channel, cluster_id, addresses });
-        }
-    }
-    Err(unreachable("GetMembers", "its leader cannot be reached, or there is none".to_owned(), address))
-}
-
-async fn get_members(channel: Channel, limit: Duration) -> Result<GetMembersResponse, Status> {
-    let mut stub = Stub::new(channel);
-    let answer = timeout(limit, stub.get_members(GetMembersRequest::default())).await;
-    Ok(answer.map_err(|_| Status::deadline_exceeded("no answer"))??.into_inner())
-}
-
-/// A status with its causes: a port that refuses a connection says there why.
-fn told(status: &Status) -> String {
-    let causes = status.source().map(|cause| format!(": {}", with_causes(cause))).unwrap_or_default();
-    format!("{:?}: {}{causes}", status.code(), status.message())
-}
-
-async fn connect(config: &PdConfig, address: &str) -> Result<Channel, PdError> {
-    let connected = grpc::connect(address, config.connect_timeout, &config.security).await;
-    connected.map_err(|error| match error {
-        DialError::Address(address) => PdError::BadEndpoint(address),
-        other => unreachable("GetMembers", other.to_string(), address),
-    })
-}
-
-fn unreachable(call: &'static str, cause: String, address: &str) -> PdError {
-    PdError::Unreachable { call, cause, endpoints: vec![address.to_owned()] }
-}
-
-fn addresses(members: &[Member]) -> Vec<String> {
-    members.iter().flat_map(|member| &member.client_urls).take(MAX_LEARNED).cloned().collect()
+    ) || is_for_other_cluster(status)
+        || config.retries_denials && status.code() == Code::PermissionDenied
 }

@@ -1,8 +1,8 @@
 //! The client of the coordinator.
 //!
-//! Reading order: [`client`] has the calls, `leader` finds the member that answers them, [`heartbeats`] keeps the
-//! stream of region heartbeats open. `timestamps` and `safe_points` have the calls of transactions, and `oracle` offers
-//! them to `txn`.
+//! Reading order: [`client`] has the calls, `leader` keeps the member that answers them, `search` finds it,
+//! [`heartbeats`] keeps the stream of region heartbeats open. `timestamps` and `safe_points` have the calls of
+//! transactions, and `oracle` offers them to `txn`.
 
 pub mod client;
 pub mod config;
@@ -13,6 +13,7 @@ mod answer;
 mod leader;
 mod oracle;
 mod safe_points;
+mod search;
 mod splits;
 mod timestamps;
 
@@ -20,5 +21,6 @@ pub use client::{Layout, PdClient, RegionRoute};
 pub use config::PdConfig;
 pub use error::PdError;
 pub use heartbeats::{HeartbeatEvent, RegionHeartbeats};
-pub(crate) use leader::members_at;
+pub use search::NAME_PREFIX;
+pub(crate) use search::members_at;
 pub use splits::SplitReason;

@@ -61,7 +61,7 @@ impl PdClient {
     /// Sets the history point, or raises it (E15). pd-server and earlier releases have none.
     pub async fn advance_history(&self, to: Timestamp) -> Result<(), PdError> {
         let request = AdvanceHistoryRequest { cluster_id: self.caller.cluster_id(), target: to.get() };
-        let send = |channel| async move { CoordinatorClient::new(channel).advance_history(request).await };
+        let send = |channel, _| async move { CoordinatorClient::new(channel).advance_history(request).await };
         match self.caller.call("AdvanceHistory", send).await {
             Err(error) if error.is_unimplemented() => Ok(()),
             answer => answer.map(drop),

@@ -5,9 +5,11 @@ use proto::pdpb::pd_client::PdClient as Stub;
 use proto::pdpb::{RequestHeader, TsoRequest, TsoResponse};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::Channel;
 use tonic::{Response, Status, Streaming};
 use types::Timestamp;
 
+use crate::pd::answer::checked;
 use crate::pd::client::PdClient;
 use crate::pd::error::PdError;
 
@@ -26,23 +28,27 @@ pub(super) struct IdleStreams(Mutex<Vec<TsoStream>>);
 struct TsoStream {
     questions: mpsc::Sender<TsoRequest>,
     answers: Streaming<TsoResponse>,
+    /// That of its connection. A stream of an earlier one may lead to a silent server, or to a former leader.
+    generation: u64,
 }
 
 impl IdleStreams {
-    pub(super) fn clear(&self) {
-        self.0.lock().clear();
+    fn take(&self, generation: u64) -> Option<TsoStream> {
+        let mut idle = self.0.lock();
+        idle.retain(|stream| stream.generation >= generation);
+        idle.pop()
     }
 
-    async fn ask(&self, pd: Stub, question: TsoRequest) -> Result<Response<TsoResponse>, Status> {
-        let idle = self.0.lock().pop();
+    async fn ask(&self, pd: Channel, generation: u64, question: TsoRequest) -> Result<Response<TsoResponse>, Status> {
+        let idle = self.take(generation);
         let mut stream = match idle {
             Some(stream) if stream.questions.try_send(question.clone()).is_ok() => stream,
             // In a box, because every question would otherwise carry this large future.
-            _ => Box::pin(TsoStream::open(pd, question)).await?,
+            _ => Box::pin(TsoStream::open(pd, generation, question)).await?,
         };
         let answer = stream.answers.message().await.and_then(|answer| answer.ok_or_else(closed));
         // The other streams lead to the same member.
-        let answer = answer.inspect_err(|_| self.clear())?;
+        let answer = answer.inspect_err(|_| self.0.lock().clear())?;
         let mut idle = self.0.lock();
         if idle.len() < MAX_IDLE_STREAMS {
             idle.push(stream);
@@ -52,12 +58,12 @@ impl IdleStreams {
 }
 
 impl TsoStream {
-    async fn open(mut pd: Stub, first: TsoRequest) -> Result<Self, Status> {
+    async fn open(pd: Channel, generation: u64, first: TsoRequest) -> Result<Self, Status> {
         let (questions, body) = mpsc::channel(1);
         // Before the call: pd-server confirms a stream only with its first answer.
         questions.try_send(first).expect("a new channel has room");
-        let answers = pd.tso(ReceiverStream::new(body)).await?.into_inner();
-        Ok(Self { questions, answers })
+        let answers = Stub::new(pd).tso(ReceiverStream::new(body)).await?.into_inner();
+        Ok(Self { questions, answers, generation })
     }
 }
 
@@ -72,12 +78,11 @@ impl PdClient {
     /// Takes `count` consecutive timestamps, and gives the last one. They are above all timestamps that were given
     /// before this call.
     pub async fn timestamps(&self, count: u32) -> Result<Timestamp, PdError> {
-        let answer = self
-            .call(CALL, |pd, header| {
-                let header = RequestHeader { caller_id: Self::CALLER_ID.to_owned(), ..header };
-                self.idle_streams.ask(pd, TsoRequest { header: Some(header), count, ..TsoRequest::default() })
-            })
-            .await?;
+        let ask = |pd, generation| {
+            let header = RequestHeader { caller_id: Self::CALLER_ID.to_owned(), ..self.caller.header() };
+            self.idle_streams.ask(pd, generation, TsoRequest { header: Some(header), count, ..TsoRequest::default() })
+        };
+        let answer = checked(CALL, self.caller.call(CALL, ask).await?)?;
         last(&answer, count).ok_or_else(|| {
             let problem =
                 format!("{count} timestamps were asked for, {} up to {:?} came", answer.count, answer.timestamp);

@@ -11,6 +11,7 @@ use proto::tikvpb::batch_commands_request::request::Cmd as Command;
 use proto::tikvpb::batch_commands_response::response::Cmd as Reply;
 use proto::tikvpb::tikv_client::TikvClient;
 use proto::tikvpb::{BatchCommandsRequest, BatchCommandsResponse};
+use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
@@ -65,8 +66,18 @@ impl BatchStream {
     pub(crate) async fn call(&self, command: Command) -> Answer {
         let (answer, reply) = oneshot::channel();
         let ended = || SendError::broken("the stream's task ended");
-        self.submit.send(Submission { command, answer }).await.map_err(|_| ended())?;
+        if let Err(TrySendError::Full(submission)) = self.submit.try_send(Submission { command, answer }) {
+            // A task waits for the place: a caller that no longer polls would get one, and keep it from all others.
+            tokio::spawn(submit_later(self.submit.clone(), submission));
+        }
         reply.await.unwrap_or_else(|_| Err(ended()))
+    }
+}
+
+async fn submit_later(submit: mpsc::Sender<Submission>, mut submission: Submission) {
+    let place = layer::unless(submission.answer.closed(), submit.reserve()).await;
+    if let Some(Ok(place)) = place {
+        place.send(submission);
     }
 }
 

@@ -39,7 +39,7 @@ pub(crate) trait Call: prost::Message + Clone + 'static {
     fn send(
         request: Request<Self>,
         channel: Channel,
-    ) -> impl Future<Output = Result<Response<Self::Answer>, Status>> + Send;
+    ) -> impl Future<Output = Result<Response<Self::Answer>, Status>> + Send + 'static;
 
     /// The answer in a reply on such a stream; `None` when it is another command's.
     fn from_reply(reply: Reply) -> Option<Self::Answer>;

@@ -9,7 +9,7 @@ use proto::errorpb;
 use proto::kvrpcpb::Context;
 use routes::{Route, Seek};
 use tokio::time::{Instant, timeout, timeout_at};
-use tonic::{Code, Status};
+use tonic::Status;
 use types::{Peer, RegionDescriptor};
 
 use crate::denial;
@@ -19,6 +19,7 @@ use crate::raw::config::ClientConfig;
 use crate::raw::error::ClientError;
 use crate::raw::retry::Failure;
 use crate::raw::stores::{SendError, Store, Stores};
+use crate::tasks::in_task;
 
 /// The coordinator's answer; while the coordinator does not answer, the last known one.
 pub(crate) async fn or_last_known<T>(
@@ -36,20 +37,30 @@ pub(crate) async fn or_last_known<T>(
     }
 }
 
+async fn look_up(pd: &PdClient, regions: &SharedRegionCache, seek: Seek<'_>) -> Result<Route, Failure> {
+    let found = pd.find_region(seek).await.map_err(|error| match error {
+        error if error.is_retryable() => Failure::NotServed(error.to_string()),
+        error => Failure::Fatal(error.into()),
+    })?;
+    let none = || Failure::NotServed("the coordinator knows no such region yet".to_owned());
+    let found = found.ok_or_else(none)?;
+    regions.write().learn(found.descriptor, found.leader).ok_or_else(none)
+}
+
 /// Routes requests by its caches of regions and stores.
 pub(crate) struct Router {
     pd: PdClient,
     config: Arc<ClientConfig>,
     regions: SharedRegionCache,
     stores: Stores,
-    /// Held while a region is looked up, so that one caller of many does it.
-    lookup: tokio::sync::Mutex<()>,
+    /// Held while a region is looked up, so that one caller of many does it. Only tasks take it.
+    lookup: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Router {
     pub(crate) fn new(pd: PdClient, config: Arc<ClientConfig>) -> Self {
         let stores = Stores::new(pd.clone(), Arc::clone(&config));
-        Self { pd, config, regions: SharedRegionCache::default(), stores, lookup: tokio::sync::Mutex::default() }
+        Self { pd, config, regions: SharedRegionCache::default(), stores, lookup: Arc::default() }
     }
 
     /// The wanted region, and the peer to ask.
@@ -57,26 +68,20 @@ impl Router {
         if let Some(route) = self.regions.find(seek) {
             return Ok(route);
         }
-        let looking_up = async {
-            let _one = self.lookup.lock().await;
-            match self.regions.find(seek) {
+        let (Seek::At(key) | Seek::Before(key)) = seek;
+        let key = key.clone();
+        let is_end = matches!(seek, Seek::Before(_));
+        let (pd, regions, lookup) = (self.pd.clone(), self.regions.clone(), Arc::clone(&self.lookup));
+        let looking_up = async move {
+            let seek = if is_end { Seek::Before(&key) } else { Seek::At(&key) };
+            let _one = lookup.lock().await;
+            match regions.find(seek) {
                 Some(route) => Ok(route),
-                None => or_last_known(self.look_up(seek), || self.regions.write().recall(seek)).await,
+                None => or_last_known(look_up(&pd, &regions, seek), || regions.write().recall(seek)).await,
             }
         };
-        let no_answer = |_| Err(Failure::NotServed("the region was not found in time".to_owned()));
-        // In a box, because every request would otherwise carry this large future.
-        timeout_at(deadline, Box::pin(looking_up)).await.unwrap_or_else(no_answer)
-    }
-
-    async fn look_up(&self, seek: Seek<'_>) -> Result<Route, Failure> {
-        let found = self.pd.find_region(seek).await.map_err(|error| match error {
-            error if error.is_retryable() => Failure::NotServed(error.to_string()),
-            error => Failure::Fatal(error.into()),
-        })?;
-        let none = || Failure::NotServed("the coordinator knows no such region yet".to_owned());
-        let found = found.ok_or_else(none)?;
-        self.regions.write().learn(found.descriptor, found.leader).ok_or_else(none)
+        let found = in_task(Box::pin(timeout_at(deadline, looking_up))).await.and_then(Result::ok);
+        found.unwrap_or_else(|| Err(Failure::NotServed("the region was not found in time".to_owned())))
     }
 
     /// Sends a request to the route's peer, once.
@@ -128,19 +133,17 @@ impl Router {
     fn not_answered(&self, route: &Route, store: &Arc<Store>, error: SendError) -> Failure {
         let describe =
             |status: &Status| format!("store {}: {:?}: {}", route.peer.store_id, status.code(), status.message());
-        let (status, failure) = match &error {
-            SendError::NotSent(status) => (status, Failure::NotServed(describe(status))),
+        self.stores.failed(store, &error);
+        let failure = match &error {
+            SendError::NotSent(status) => Failure::NotServed(describe(status)),
             SendError::Refused(status) => {
                 return Failure::Fatal(ClientError::Refused {
                     reason: denial(status).unwrap_or_else(|| describe(status)),
                 });
             }
-            SendError::Broken(status) => (status, Failure::Unknown(describe(status))),
+            SendError::Broken(status) => Failure::Unknown(describe(status)),
         };
         self.regions.write().failed(route);
-        if status.code() == Code::Unavailable {
-            self.stores.forget(store);
-        }
         failure
     }
 

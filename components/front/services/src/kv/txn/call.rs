@@ -30,7 +30,7 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 /// What a caller says beside its request.
 #[derive(Clone)]
 pub(super) struct Conditions {
-    header: Result<RequestHeader, RequestError>,
+    pub(super) header: Result<RequestHeader, RequestError>,
     pub(super) deadline: Instant,
     pub(super) is_background: bool,
     /// Whether the request has come by TiKV's protocol.

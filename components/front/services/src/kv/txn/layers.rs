@@ -85,7 +85,8 @@ impl Evaluator {
         }
         if request.layer == ClusterKind::Raw.name() {
             let responder = Responder::new(move |outcome| deliver(wire::response(outcome), None));
-            match judge_poll(access, &request) {
+            // The header is an error if the poll is meant for another store.
+            match conditions.header.and_then(|_| judge_poll(access, &request)) {
                 Ok(()) => self.store().poll_notices(&request.request, responder),
                 Err(error) => responder.respond(Err(error)),
             }
