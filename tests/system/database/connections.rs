@@ -14,7 +14,7 @@ use super::suite::{self, BORDER, SECOND};
 use crate::support::wait::until;
 use crate::support::{Cluster, ClusterShape, run};
 
-fn shape() -> ClusterShape {
+pub fn shape() -> ClusterShape {
     ClusterShape { split_keys: vec![BORDER.to_owned()], ..ClusterShape::default().transactional().hosted() }
 }
 

@@ -1,6 +1,8 @@
 //! One interface: in an embedded store, in the simulator, at servers, and at a server inside the program.
 
 mod connections;
+mod lifetime;
+mod parked;
 mod servers;
 pub mod suite;
 

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures::future::try_join_all;
 use raftyard::backup::Directory;
 use raftyard::watch::Start;
-use raftyard::{ErrorKind, Server, ServerConfig, Table, connect};
+use raftyard::{DatabaseOptions, ErrorKind, Server, ServerConfig, Table, connect};
 use testkit::ports::free_address;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
@@ -69,6 +69,32 @@ fn the_suite_passes_at_a_server_inside_and_ctl_sees_its_tables() {
         let db = Server::start(again).await.unwrap().database();
         db.ready(60 * SECOND).await.unwrap();
         assert_eq!(db.get("b").await.unwrap().unwrap(), "-1");
+    });
+}
+
+#[test]
+fn a_database_of_a_server_takes_options() {
+    run(async {
+        let dir = tempfile::tempdir().unwrap();
+        let server = Server::start(single(dir.path())).await.unwrap();
+        let named =
+            |name: &str| DatabaseOptions { name: Some(name.to_owned()), timeout: 60 * SECOND, ..Default::default() };
+        let db = server.database_with(named("shop")).await.unwrap();
+        let _lock = db.lock("report", 60 * SECOND).await.unwrap();
+        assert!(server.database().try_lock("report", 60 * SECOND).await.unwrap().is_none());
+        until("`ctl top` has the name", async || {
+            db.put("a", "1").await.unwrap();
+            let said = ctl(server.address(), "top --by client").await?;
+            if said.contains("shop") { Ok(()) } else { Err(said) }
+        })
+        .await;
+        let in_space = DatabaseOptions { lease_space: Some("none".to_owned()), ..named("shop") };
+        for (options, words) in [(named("a b"), "DatabaseOptions::name"), (in_space, "no space of leases")] {
+            let error = server.database_with(options).await.unwrap_err();
+            assert!(error.kind() == ErrorKind::Invalid && error.to_string().contains(words), "{error}");
+        }
+        server.shutdown().await.unwrap();
+        assert_eq!(db.get("a").await.unwrap_err().kind(), ErrorKind::Stopped);
     });
 }
 

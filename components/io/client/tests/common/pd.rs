@@ -34,6 +34,8 @@ pub struct Own {
     pub is_follower: bool,
     /// The cluster that it claims to be of; [`CLUSTER`] when zero.
     pub cluster_id: u64,
+    /// Whether it has the name of a store that hosts the coordinator.
+    pub is_hosted: bool,
     pub last_id: u64,
     /// Whether it knows about allocating ids in batches.
     pub allocates_batches: bool,
@@ -75,7 +77,7 @@ impl FakePd {
             return Err(Status::unavailable("not leader"));
         }
         match header {
-            Some(header) if header.cluster_id == CLUSTER => Ok(()),
+            Some(header) if Some(header.cluster_id) == self.header(None).map(|own| own.cluster_id) => Ok(()),
             _ => Err(Status::failed_precondition("mismatch cluster id")),
         }
     }
@@ -98,7 +100,8 @@ impl Pd for FakePd {
     ) -> Result<Response<pdpb::GetMembersResponse>, Status> {
         self.own.lock().searches += 1;
         let url = self.own.lock().leader_url.clone();
-        let leader = pdpb::Member { member_id: 1, client_urls: url.into_iter().collect(), ..Default::default() };
+        let name = if self.own.lock().is_hosted { "store-1" } else { "pd" }.to_owned();
+        let leader = pdpb::Member { name, member_id: 1, client_urls: url.into_iter().collect(), ..Default::default() };
         let (header, members) = (self.header(None), vec![leader.clone()]);
         Ok(Response::new(pdpb::GetMembersResponse { header, members, leader: Some(leader), ..Default::default() }))
     }
