@@ -7,7 +7,7 @@ use layer::{ReadError, Room, Turn};
 use parking_lot::Mutex;
 use proto::kvrpcpb::LockInfo;
 use proto::txn::{Change, PollResponse};
-use types::{ColumnFamily, RequestError};
+use types::ColumnFamily;
 
 use super::resolve::{Resolved, Round, position};
 use crate::errors::{lock_bytes, lock_info};
