@@ -57,7 +57,7 @@ impl Bank {
     }
 
     async fn pay(&self, receipt: u64, payer: u64, payee: u64) -> Result<(), raftyard::TxnError> {
-        let payment = self.db.transact(async move |txn| {
+        let payment = self.db.transact(|txn| async move {
             for (customer, change) in [(payer, -1), (payee, 1)] {
                 let balance = ACCOUNTS.get(&txn, &customer).await?.expect("each customer has an account");
                 ACCOUNTS.put(&txn, &customer, &(balance + change));

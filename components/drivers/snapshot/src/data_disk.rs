@@ -60,12 +60,12 @@ fn space_of(found: &StatVfs) -> Option<DiskSpace> {
     (space.capacity > 0).then_some(space)
 }
 
-/// Gives an empty file real blocks. Where the file system has no call for that, the blocks are written.
 /// The mark of a peer with another history than its leader (H4). It is empty too.
 fn diverged(region: RegionId, peer: PeerId) -> String {
     format!("DIVERGED-{region}-{peer}")
 }
 
+/// Gives an empty file real blocks. Where the file system has no call for that, the blocks are written.
 fn allocate(mut file: File, bytes: u64) -> io::Result<()> {
     match fallocate(&file, FallocateFlags::empty(), 0, bytes) {
         Err(Errno::OPNOTSUPP) => io::copy(&mut io::repeat(0).take(bytes), &mut file).and_then(|_| file.sync_data()),

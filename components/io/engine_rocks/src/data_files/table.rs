@@ -31,6 +31,7 @@ pub(super) fn verify(engine: Engine, table: &Path, logger: &Logger) -> Result<()
     let mut options = Options::default();
     options.create_if_missing(true);
     options.set_info_logger(info_logger(Logger::root(Discard, o!())));
+    #[expect(clippy::disallowed_methods, reason = "this database never gets a key")]
     let refusal = match DB::open(&options, &scratch) {
         Ok(db) => refusal_to_ingest(&Database::from(db), [table, &scratch.join(ABSENT)]),
         Err(error) => format!("{SCRATCH}: {error}"),

@@ -18,8 +18,10 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
 }
 
 pub(super) fn notices(poll: &Poll) -> impl Iterator<Item = String> {
-    let repairs = poll.stores.iter().filter_map(|store| store.repair.as_ref());
-    repairs.filter(|repair| repair.state == REBUILT).map(|repair| repair.detail.clone())
+    poll.stores.iter().filter_map(|store| {
+        let repair = store.repair.as_ref().filter(|repair| repair.state == REBUILT)?;
+        Some(format!("Store {} is new: {}.", store.id(), repair.detail))
+    })
 }
 
 fn unreadable(poll: &Poll, store: StoreId) -> Option<&BTreeSet<u64>> {
@@ -38,11 +40,11 @@ fn damaged(poll: &Poll, store: &Store) -> Option<Problem> {
         Some(repair) => ("is damaged", repair.detail.as_str()),
         None if own.is_some_and(|own| own.is_lasting) => (
             "is damaged",
-            "Keep its data, and replace it: see \"A store's disk is damaged or lost\" in docs/failures.md.",
+            "keep its data, and replace it: see \"A store's disk is damaged or lost\" in docs/failures.md",
         ),
-        None => ("cannot read its data", "It tries again. Look at its disk, and at its limit of open files."),
+        None => ("cannot read its data", "it tries again. Look at its disk, and at its limit of open files"),
     };
-    let text = format!("Store {id} {is}{of}: {}. {next}", cause.trim_end_matches('.'));
+    let text = format!("Store {id} {is}{of}: {}. {}.", cause.trim_end_matches('.'), capital(next));
     Some(Problem::of_store(Kind::StoreDamaged, id, text).of_regions(&regions))
 }
 

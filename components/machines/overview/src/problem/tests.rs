@@ -414,12 +414,12 @@ fn a_damaged_store_is_named_with_its_next_step() {
     };
     assert!(text(false, Value::Null).starts_with("Store 3 cannot read its data in region 9: bad 000012.sst. It tries"));
     assert!(text(true, Value::Null).contains("replace it"));
-    let repair = json!({ "cause": "bad 000012.sst", "state": "scrubbing", "detail": "It waits." });
+    let repair = json!({ "cause": "bad 000012.sst", "state": "scrubbing", "detail": "it waits" });
     assert_eq!(text(true, repair), "Store 3 is damaged in region 9: bad 000012.sst. It waits.");
 
     let mut poll = proven();
-    poll.stores[2].repair = serde_json::from_value(json!({ "state": "rebuilt", "detail": "It is new." })).unwrap();
-    assert_eq!((kinds(&poll), super::notices(&poll)), (vec![], vec!["It is new.".to_owned()]));
+    poll.stores[2].repair = serde_json::from_value(json!({ "state": "rebuilt", "detail": "check its disk" })).unwrap();
+    assert_eq!((kinds(&poll), super::notices(&poll)), (vec![], vec!["Store 3 is new: check its disk.".to_owned()]));
     poll.probes.answers.get_mut(&StoreId(1)).unwrap().scrub_error = Some("no space".to_owned());
     assert_eq!(kinds(&poll), [Kind::NotChecked]);
 }
