@@ -4,5 +4,7 @@
 
 mod clocks;
 mod exhaustive;
+mod positions;
 mod reach;
 mod slow_disk;
+mod windows;
