@@ -120,9 +120,9 @@ impl Region {
                 let entries = entries?;
                 // A leader's log is the same for a whole term. Before and after that term other leaders may have
                 // replaced these entries.
-                let is_sound = term == self.core.term();
-                if let Some(leader) = self.leader.as_mut().filter(|_| is_sound) {
-                    leader.laggards.on_read(&mut self.core, low, &entries);
+                let entries = if term == self.core.term() { &entries[..] } else { &[] };
+                if let Some(leader) = &mut self.leader {
+                    leader.laggards.on_read(&mut self.core, low, entries);
                 }
             }
             Completion::SnapshotBuilt { to, built } => {
