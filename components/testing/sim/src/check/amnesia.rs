@@ -37,7 +37,10 @@ impl Checker for Amnesia {
                 format!("region {region}: store {store} sees two histories, and no disk has gone back")
             }),
             Event::Sent { message } if self.0.contains(&store) => {
-                let votes = message.raft.get_msg_type() == MessageType::MsgRequestVoteResponse && !message.raft.reject;
+                // A candidate votes for itself.
+                let kind = message.raft.get_msg_type();
+                let votes = matches!(kind, MessageType::MsgRequestVote | MessageType::MsgRequestVoteResponse)
+                    && !message.raft.reject;
                 // If all disks have gone back, no store can know.
                 let has_witness = ledger.stores().any(|(other, _)| !self.0.contains(&other));
                 ensure(NAME, !votes || !has_witness, || {
@@ -67,6 +70,7 @@ mod tests {
             script.see(store, Event::WentBack).fine();
             script.sent(vote()).violates(NAME, "store 3 votes");
         }
+        script.sent(message(MessageType::MsgRequestVote, 3, 2, 7)).violates(NAME, "store 3 votes");
         script.see(1, Event::WentBack).fine();
         script.sent(vote()).fine();
     }
