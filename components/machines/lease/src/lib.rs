@@ -13,8 +13,8 @@
 //!   the promise does, even if both clocks are wrong by a tenth.
 //! - Y promises nothing to a store that does not hear Y (P9).
 //!
-//! The heartbeats carry two further facts about their sender. Its [`Position`] shows a disk that has gone back (H3), and
-//! its window bounds the catch-ups to it ([`Windows`], H8).
+//! The heartbeats carry two further facts about their sender. Its [`Position`] shows a disk that has gone back (H3),
+//! and its window bounds the catch-ups to it ([`Windows`], H8).
 //!
 //! This crate must never read a clock or send a message. The store hands in ticks, the time and the messages.
 //!

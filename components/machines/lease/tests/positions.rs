@@ -1,4 +1,4 @@
-//! A process stops only if an earlier process on its disk had come further (R3).
+//! A process stops only if an earlier process on its disk had come further (H3).
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The order in which catch-ups get their bytes (R8).
+//! The order in which catch-ups get their bytes (H8).
 
 use std::sync::Arc;
 

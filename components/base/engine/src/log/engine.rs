@@ -148,8 +148,8 @@ pub trait LogEngine: Send + Sync + 'static {
     /// `Append` names another peer than the region's state does; nothing is written then.
     fn write(&self, batch: LogBatch, durability: Durability) -> Result<()>;
 
-    /// How far the log is on disk, as a count of writes. It grows with each synced write that changes a record. It never
-    /// falls, also across crashes, unless the disk loses synced writes (H3). Does not block.
+    /// How far the log is on disk, as a count of writes. It grows with each synced write that changes a record. It
+    /// never falls, also across crashes, unless the disk loses synced writes (H3). Does not block.
     fn synced_to(&self) -> u64;
 
     /// The store's identity; `None` before its bootstrap is complete.

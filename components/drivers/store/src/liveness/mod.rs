@@ -138,8 +138,8 @@ impl Liveness {
     }
 }
 
-/// The window that each of so many stores has for its catch-ups to this one (H8). The other half of the bound is for new
-/// writes, and for entries that wait for apply.
+/// The window that each of so many stores has for its catch-ups to this one (H8). The other half of the bound is for
+/// new writes, and for entries that wait for apply.
 fn window_bytes(env: &Env, senders: usize) -> u64 {
     (env.config.max_unwritten_bytes / 2 / senders.max(1) as u64).max(1)
 }

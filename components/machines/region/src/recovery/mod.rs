@@ -11,8 +11,8 @@ use types::LogIndex;
 use crate::contract::{Effect, Input, RangeEffect, RangeInput};
 use crate::core::Core;
 
-/// A peer whose log has grown in this machine's life has had a leader that agreed with it. It believes the opposite only
-/// after so many messages: one message may come from damaged memory, but a leader repeats itself.
+/// A peer whose log has grown in this machine's life has had a leader that agreed with it. It believes the opposite
+/// only after so many messages: one message may come from damaged memory, but a leader repeats itself.
 const CONVINCING_MESSAGES: u8 = 8;
 
 /// A peer's part in a recovery.
