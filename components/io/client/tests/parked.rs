@@ -5,14 +5,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use client::feed::{RemoteNotices, RemoteWatch};
 use client::{ClientConfig, PdClient, PdConfig, RawClient, ScanOptions};
-use futures::FutureExt;
 use futures::future::LocalBoxFuture;
+use futures::{FutureExt, StreamExt, stream};
 use routes::Seek;
 use testkit::park::ends_within;
 use testkit::wait::eventually;
 use types::{KeyRange, SafePoints, Timestamp};
 
 use crate::common::{CLUSTER, MockCluster, soon};
+
+/// The calls mostly wait for the sockets of the fakes.
+const AT_ONCE: usize = 12;
 
 type Call = fn(PdClient, RawClient) -> LocalBoxFuture<'static, ()>;
 
@@ -75,21 +78,27 @@ async fn each_call_may_rest_after_each_poll() {
         RemoteNotices::new(pd.clone(), Vec::new(), Default::default()).next(),
     );
     for batch_commands in [false, true] {
-        // The fake has no batched form of a range's delete.
-        for (name, call) in calls.iter().filter(|(name, _)| !batch_commands || !name.contains("delete")) {
-            for polls in 1.. {
-                // A client that knows no leader, no region and no store.
-                let config = PdConfig::new([&cluster.pd.server.address]);
-                let pd = PdClient::of_cluster(config, CLUSTER.into(), observe::discard_logger());
-                let raw = RawClient::new(pd.clone(), ClientConfig { batch_commands, ..Default::default() });
-                let mut parked = call(pd.clone(), raw.clone());
-                if soon(ends_within(polls, parked.as_mut())).await {
-                    break;
-                }
-                let others = soon(async { (raw.batch_get(["a", "h", "z"]).await, pd.timestamps(1).await) }).await;
-                assert!(matches!(others, (Ok(_), Ok(_))), "{name} rests after {polls} polls: {others:?}");
-            }
+        // The fake serves these only by themselves.
+        let is_unary =
+            |name: &str| ["delete_range", "batch_delete", "delete_in"].iter().any(|call| name.contains(call));
+        let calls = calls.iter().filter(|(name, _)| !batch_commands || !is_unary(name));
+        let check = |(name, call): &(&'static str, Call)| park_at_each_poll(&cluster, batch_commands, name, *call);
+        stream::iter(calls).for_each_concurrent(AT_ONCE, check).await;
+    }
+}
+
+async fn park_at_each_poll(cluster: &MockCluster, batch_commands: bool, name: &str, call: Call) {
+    for polls in 1.. {
+        // A client that knows no leader, no region and no store.
+        let config = PdConfig::new([&cluster.pd.server.address]);
+        let pd = PdClient::of_cluster(config, CLUSTER.into(), observe::discard_logger());
+        let raw = RawClient::new(pd.clone(), ClientConfig { batch_commands, ..Default::default() });
+        let mut parked = call(pd.clone(), raw.clone());
+        if soon(ends_within(polls, parked.as_mut())).await {
+            return;
         }
+        let others = soon(async { (raw.batch_get(["a", "h", "z"]).await, pd.timestamps(1).await) }).await;
+        assert!(matches!(others, (Ok(_), Ok(_))), "{name} rests after {polls} polls: {others:?}");
     }
 }
 
