@@ -108,6 +108,7 @@ fn a_server_that_is_removed_right_after_it_has_joined_gives_no_keys() {
 fn a_server_without_a_copy_does_not_take_rights_for_off() {
     run(async {
         let mut guarded = Guarded::start(ClusterShape { spare_stores: 1, ..raw(1) }).await;
+        guarded.cluster.accept_one_replica();
         guarded.enable().await;
         guarded.cluster.healthy().await;
 

@@ -197,6 +197,7 @@ fn rights_hold_without_a_coordinator_and_through_a_recovery() {
     run(async {
         let mut guarded = Guarded::start(ClusterShape { spare_stores: 2, ..raw(1) }).await;
         guarded.cluster.ctl(&["config", "set", "coordinator-replicas", "3"]).unwrap();
+        guarded.cluster.accept_one_replica();
         guarded.user_with("shop", &[(Right::ReadWrite, prefix("shop/"))]).await;
         guarded.add_user("eye", &[MONITOR], None).await;
         guarded.enable().await;
@@ -241,6 +242,7 @@ fn rights_outlive_the_last_replica_of_their_record() {
     run(async {
         let mut guarded = Guarded::start(raw(1)).await;
         guarded.cluster.ctl(&["config", "set", "coordinator-replicas", "1"]).unwrap();
+        guarded.cluster.accept_one_replica();
         guarded.add_user("eye", &[MONITOR], None).await;
         guarded.enable().await;
         let survivor = guarded.cluster.add_store().await;

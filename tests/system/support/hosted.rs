@@ -1,5 +1,7 @@
 //! What people do with `raftyard ctl` to a cluster whose stores host the coordinator.
 
+use std::io::Write;
+
 use serde_json::Value;
 
 use super::Cluster;
@@ -48,6 +50,13 @@ impl Cluster {
         let id = self.store_id(store).await.to_string();
         let transfer = async || self.ctl_at(addresses, &["coordinator", "transfer", &id]);
         until("the store leads the coordinator", transfer).await;
+    }
+
+    /// Says by a rule that one replica of each key is intended. Health warns of it otherwise.
+    pub fn accept_one_replica(&self) {
+        let mut rule = tempfile::NamedTempFile::new().unwrap();
+        rule.write_all(br#"{"id": "all", "replicas": 1}"#).unwrap();
+        self.ctl(&["rule", "set", rule.path().to_str().unwrap(), "--yes"]).unwrap();
     }
 
     /// Waits until `raftyard ctl health` finds no problem.
