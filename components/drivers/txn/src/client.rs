@@ -62,7 +62,7 @@ impl Client {
 
     /// The same client with another timeout. It bounds each request with its repeats, each wait for a lock, and the
     /// time in which [`transact`](Self::transact) begins new runs. An operation that makes progress, such as a large
-    /// commit or a wait in a queue that moves, may take longer.
+    /// commit, may take longer. A wait for a busy key lasts up to twelve timeouts while others get that key.
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         Self { cluster: self.cluster.with_timeout(timeout) }
@@ -258,8 +258,8 @@ impl Client {
         loop {
             let txn = runs.begin().await?;
             let result = body(txn.clone()).await;
-            if result.is_ok() {
-                runs.give_way(&txn);
+            if result.is_ok() && runs.may_meet_crowd(&txn) {
+                Box::pin(runs.give_way(&txn)).await;
             }
             match txn.clone().conclude(result).await {
                 ControlFlow::Break(result) => return result.inspect(|_| runs.win()),

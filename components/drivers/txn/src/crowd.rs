@@ -19,6 +19,8 @@ use crate::cluster::ClusterSession;
 
 /// When no caller has got a turn for so long, the present turns stop counting.
 const STALL: Duration = Duration::from_secs(1);
+/// No wait lasts longer than so many timeouts, also if its queue moves. So an overload ends in errors.
+const MAX_TIMEOUTS: u32 = 12;
 /// The most time that a holder of locks keeps for a wait at the store, and for its next run.
 const DEADLOCK_RESERVE: Duration = Duration::from_secs(5);
 
@@ -79,6 +81,8 @@ pub struct Turn<'a> {
     number: u64,
     /// The rest of the caller's time, from the beginning of its turn.
     pub left: Duration,
+    /// No success of others moves the caller's deadline beyond this moment.
+    pub last_moment: Instant,
     pub has_waited: bool,
 }
 
@@ -131,7 +135,8 @@ impl<'a> Turn<'a> {
             *last
         };
         crowds.losers.fetch_add(usize::from(wait == Wait::NextRun), Ordering::Relaxed);
-        let mut turn = Self { cluster, name, number, left: Duration::ZERO, has_waited: false };
+        let last_moment = host.now() + cluster.timeout().saturating_mul(MAX_TIMEOUTS);
+        let mut turn = Self { cluster, name, number, last_moment, left: Duration::ZERO, has_waited: false };
         let mut may_go = false;
         loop {
             let now = host.now();
@@ -139,7 +144,7 @@ impl<'a> Turn<'a> {
                 let queues = &mut crowds.queues.lock().0;
                 let queue = queues.entry(turn.name.clone()).or_default();
                 if is_awaited() {
-                    deadline = deadline.max(queue.moved_at + cluster.timeout());
+                    deadline = deadline.max(last_moment.min(queue.moved_at + cluster.timeout()));
                 }
                 turn.left = deadline.since(now);
                 if may_go || queue.turns.contains(&number) || turn.left <= reserve {

@@ -15,6 +15,8 @@ impl Database {
     /// After a conflict or a deadlock `body` runs again in a new transaction, until the timeout. So
     /// `body` should have no other effect. It awaits its reads, also when the caller [waits](Pending::wait).
     ///
+    /// The transactions of one process queue at a busy key. While that queue moves, the wait may last twelve timeouts.
+    ///
     /// Write `async |txn|`, without `move`. The closure then borrows the variables around it, and the future is `Send`
     /// if they are `Sync`. It cannot change these variables: return a result instead.
     ///

@@ -13,7 +13,10 @@ fn each_kind_of_write_is_refused() {
     let mut world = World::new(&[]);
     let db = database(&world).sparing_records();
     for key in RECORDS {
-        let insert = world.run(db.transact(async |txn| Ok(txn.insert(key, ""))));
+        let insert = world.run(db.transact(async |txn| {
+            txn.insert(key, "");
+            Ok(())
+        }));
         let others = [db.put(key, ""), db.delete(key), db.add(key, 1)].map(|write| world.run(write));
         for error in others.into_iter().chain([insert]).map(Result::unwrap_err) {
             assert!(error.kind() == ErrorKind::Denied && error.to_string().contains(key), "{error}");

@@ -170,7 +170,8 @@ fn bad_jobs_stop_no_good_one_and_come_ever_more_seldom() {
         let take = async || {
             let take = consumer.take(async |txn, key, job| {
                 if job == "good" {
-                    return Ok(txn.delete(key));
+                    txn.delete(key);
+                    return Ok(());
                 }
                 failures.set(failures.get() + 1);
                 if hangs { std::future::pending().await } else { Err(Error::aborted("a bad job")) }

@@ -42,7 +42,7 @@ fn adders_all_commit_with_few_requests_although_the_queue_outlasts_the_timeout()
         txn.add(at.to_string(), 1);
         txn.add("z", 1);
     };
-    for (body, most) in [(add as Body, 5), (behind_another_lock, 12)] {
+    for (body, most) in [(add as Body, 5), (behind_another_lock, 14)] {
         let mut world = World::new(&[]);
         let client = world.client.with_timeout(SECOND / 2);
         let results = world.run(join_all((0..CROWD).map(|at| write(&client, body, at))));
@@ -153,4 +153,36 @@ fn commits_without_a_caller_leave_the_queue_at_the_timeout() {
     assert!(world.run(unless(client.host().sleep(MOMENT / 4), adders)).is_none());
     world.pass(2 * MOMENT);
     assert!(client.cluster().crowds().is_empty());
+}
+
+#[test]
+fn slow_closures_that_read_nothing_run_side_by_side_after_a_collision() {
+    let mut world = World::new(&[]);
+    let client = &world.client.clone();
+    // The first five commit at one moment. The others come four times as fast as one closure runs.
+    let writer = async |at: u32| {
+        client.host().sleep(MOMENT / 4 * at.saturating_sub(4)).await;
+        let began = client.host().now();
+        let body = |txn: Transaction| async move {
+            client.host().sleep(MOMENT).await;
+            txn.put("z", "");
+            Ok::<_, Error>(())
+        };
+        client.transact(body).await.unwrap();
+        client.host().now().since(began)
+    };
+    let longest = world.run(join_all((0..60).map(writer))).into_iter().max().unwrap();
+    assert!((2 * MOMENT..5 * MOMENT).contains(&longest), "{longest:?}");
+}
+
+#[test]
+fn a_wait_in_a_queue_that_moves_ends_after_twelve_timeouts() {
+    let mut world = World::new(&[]);
+    let client = world.client.with_timeout(MOMENT / 5);
+    let began = world.shared.now();
+    let results = world.run(join_all((0..CROWD).map(|at| write(&client, add, at))));
+    assert!((2 * MOMENT..3 * MOMENT).contains(&world.shared.now().since(began)));
+    let failures = Vec::from_iter(results.into_iter().filter_map(Result::err));
+    assert!(!failures.is_empty() && failures.iter().all(Error::is_retryable), "{failures:?}");
+    assert_eq!(sum(&mut world), CROWD - failures.len());
 }

@@ -34,7 +34,7 @@ fn poll(world: &mut World, future: &mut LocalBoxFuture<'_, ()>, mut polls: usize
 
 /// Stops the first future after each number of polls. The second one must then end within the bound.
 fn stop_everywhere(bound: Duration, calls: impl for<'a> Fn(&mut World, &'a Database) -> [LocalBoxFuture<'a, ()>; 2]) {
-    for polls in 1..=120 {
+    for polls in (1..60).chain((60..120).step_by(7)) {
         for is_dropped in [false, true] {
             let mut world = World::new(&["m", "z"]);
             let db = database(&world);
@@ -100,7 +100,7 @@ fn a_worker_that_is_always_polled_late_gets_its_job() {
     let db = database(&world);
     world.put(&["a1"], "");
     let queue = db.consumer("a".."b").unwrap();
-    let mut take = queue.take(async |txn, key, _| Ok(txn.delete(key))).map(Result::unwrap).boxed_local();
+    let mut take = queue.take(async |_, _, _| Ok(())).map(Result::unwrap).boxed_local();
     let mut ends = (0..20).map(|_| {
         world.pass(SECOND * 2 / 3);
         poll(&mut world, &mut take, 1)

@@ -65,8 +65,9 @@ impl TxnCore {
         })?;
         let (value, for_update_ts) = match if_held {
             IfHeld::Wait => {
-                let time = turn.as_ref().map_or(self.cluster.timeout(), |turn| turn.left);
-                owner.lock(key, for_update_ts, time).await.inspect_err(|error| self.note_refusal(error))?
+                let plain = (self.cluster.timeout(), self.cluster.deadline());
+                let (time, last_moment) = turn.as_ref().map_or(plain, |turn| (turn.left, turn.last_moment));
+                owner.lock(key, for_update_ts, time, last_moment).await.inspect_err(|error| self.note_refusal(error))?
             }
             IfHeld::Skip => match owner.try_lock(key, for_update_ts).await? {
                 Tried::Locked(value, for_update_ts) => (Some(value), for_update_ts),

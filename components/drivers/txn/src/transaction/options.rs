@@ -23,7 +23,8 @@ pub struct TxnOptions {
     pub replica_reads: bool,
     /// Whether `transact` goes first after a conflict. Its next run keeps other writers away from all keys and ranges
     /// that it has read or written, so busy keys cannot starve it. Those writers get conflicts meanwhile, also in
-    /// `get_for_update`. So the closure should be quick, and must not wait for another transaction.
+    /// `get_for_update`. So the closure should be quick, and must not wait for another transaction. A future
+    /// that is kept but not polled holds its keys for up to a minute.
     pub range_locks: bool,
 }
 

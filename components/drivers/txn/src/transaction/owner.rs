@@ -7,7 +7,7 @@ use layer::BoxFuture;
 use proto::kvrpcpb::{
     Context, KeyError, LockInfo, Mutation, Op, PessimisticLockRequest, PessimisticLockResponse, TxnHeartBeatRequest,
 };
-use types::{RequestError, Timestamp};
+use types::{Instant, RequestError, Timestamp};
 
 use crate::cluster::{ClusterSession, UndeterminedFlag};
 use crate::error::Error;
@@ -106,14 +106,17 @@ impl Owner {
     ///
     /// The first try needs no new timestamp: the store refuses the lock if the key has a version above `for_update_ts`.
     /// A key must be locked only once: a second lock would hide the loss of the first one (T31).
+    ///
+    /// The store serves older transactions first. After each commit of theirs `time` begins again, up to `last_moment`.
     pub async fn lock(
         &mut self,
         key: &Bytes,
         mut for_update_ts: Timestamp,
         time: Duration,
+        last_moment: Instant,
     ) -> Result<(Option<Bytes>, Timestamp), Error> {
         let host = self.cluster.host();
-        let retry = self.cluster.retry_for(time);
+        let mut retry = self.cluster.retry_for(time);
         loop {
             let wait = (retry.left() / 2).clamp(MIN_ROUND, MAX_WAIT);
             let wait_timeout = if self.has_met_dead_lock { NO_WAIT } else { wait.as_millis() as i64 };
@@ -138,6 +141,7 @@ impl Owner {
                 }
                 Err(conflict @ Error::Conflict { .. }) => {
                     for_update_ts = self.cluster.timestamp().await?;
+                    retry = self.cluster.retry_for(retry.left().max(time.min(last_moment.since(host.now()))));
                     conflict
                 }
                 Err(error) => return Err(error.or_lost_lock(std::slice::from_ref(key))),

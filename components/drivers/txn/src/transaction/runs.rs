@@ -3,6 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use bytes::Bytes;
 use layer::Retry;
 use layer::slow::{Phase, during, note_obstacle};
 use types::KeyRange;
@@ -30,13 +31,27 @@ pub struct Runs<'a> {
     /// The keys that the next run locks.
     ranges: Vec<KeyRange>,
     lock: Option<RangeLock>,
-    /// From the first loss at a written key to the end.
+    /// The written key of the last conflict, until the transaction queues there.
+    lost_at: Option<Bytes>,
+    /// Whether the last closure has read nothing. Its commit then takes the start timestamp.
+    is_blind: bool,
+    /// A transaction queues once, and keeps its turn to the end.
     turn: Option<Turn<'a>>,
 }
 
 impl<'a> Runs<'a> {
     pub(crate) fn new(cluster: &'a ClusterSession, options: TxnOptions) -> Self {
-        Self { cluster, options, retry: cluster.retry(), losses: 0, ranges: Vec::new(), lock: None, turn: None }
+        Self {
+            cluster,
+            options,
+            retry: cluster.retry(),
+            losses: 0,
+            ranges: Vec::new(),
+            lock: None,
+            lost_at: None,
+            is_blind: false,
+            turn: None,
+        }
     }
 
     /// Lets all further runs lock these keys too.
@@ -57,18 +72,37 @@ impl<'a> Runs<'a> {
         Ok(Transaction::new(cluster, self.options.clone(), None))
     }
 
-    /// Ends a first run with a conflict if it writes a key for which others wait. New transactions would starve them.
-    pub(crate) fn give_way(&self, txn: &Transaction) {
+    /// Notes that a run's closure has succeeded. Says whether the run needs [`give_way`](Self::give_way).
+    pub(crate) fn may_meet_crowd(&mut self, txn: &Transaction) -> bool {
+        self.is_blind = txn.start_ts().is_none();
+        self.may_queue() && (self.lost_at.is_some() || self.cluster.crowds().has_losers())
+    }
+
+    /// Lets the transactions go first that wait for a key which this run writes. New transactions would starve them.
+    /// A run that has read nothing waits here. Any other first run ends with a conflict, and waits before its next run.
+    pub(crate) async fn give_way(&mut self, txn: &Transaction) {
         let crowds = self.cluster.crowds();
-        if !crowds.has_losers() || self.losses > 0 || self.options.range_locks || self.retry.left() < TIME_TO_GIVE_WAY {
-            return;
-        }
-        let wanted =
-            txn.0.with_open(|open| open.buffer.unlocked_keys().find(|key| crowds.has_waiting_loser(key)).cloned());
-        if let Ok(Some(key)) = wanted {
+        let is_wanted = |key: &&Bytes| crowds.has_waiting_loser(key);
+        let wanted = txn.0.with_open(|open| open.buffer.unlocked_keys().find(is_wanted).cloned());
+        let Some(key) = self.lost_at.take().or(wanted.ok().flatten()) else { return };
+        if self.is_blind {
+            self.queue(key).await;
+        } else if self.losses == 0 && self.retry.left() >= TIME_TO_GIVE_WAY {
             txn.0.state.lock().lost_at = Some(key.clone());
             txn.fail(Error::Conflict { key });
         }
+    }
+
+    fn may_queue(&self) -> bool {
+        self.turn.is_none() && !self.options.range_locks
+    }
+
+    async fn queue(&mut self, key: Bytes) {
+        let deadline = self.cluster.host().now() + self.retry.left();
+        let turn = Box::pin(Turn::take(self.cluster, (Wait::NextRun, key), deadline, &|| true));
+        let turn = during(Phase::Conflict, turn).await;
+        self.retry = self.cluster.retry_for(turn.left);
+        self.turn = Some(turn);
     }
 
     pub(crate) fn win(&mut self) {
@@ -98,13 +132,13 @@ impl<'a> Runs<'a> {
             self.retry = self.cluster.retry();
         }
         during(Phase::Conflict, pin!(self.retry.pause_or(conflict))).await?;
-        let lost_at = txn.0.state.lock().lost_at.take();
-        if let Some(key) = lost_at.filter(|_| self.turn.is_none() && !self.options.range_locks) {
-            let deadline = self.cluster.host().now() + self.retry.left();
-            let turn = Box::pin(Turn::take(self.cluster, (Wait::NextRun, key), deadline, &|| true));
-            let turn = during(Phase::Conflict, turn).await;
-            self.retry = self.cluster.retry_for(turn.left);
-            self.turn = Some(turn);
+        self.lost_at = txn.0.state.lock().lost_at.take();
+        // A closure that reads nothing may be slow without harm, so it runs outside of the turn.
+        if self.may_queue()
+            && !self.is_blind
+            && let Some(key) = self.lost_at.take()
+        {
+            self.queue(key).await;
         }
         Ok(())
     }
