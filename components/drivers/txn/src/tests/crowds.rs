@@ -181,7 +181,8 @@ fn a_wait_in_a_queue_that_moves_ends_after_twelve_timeouts() {
     let client = world.client.with_timeout(MOMENT / 5);
     let began = world.shared.now();
     let results = world.run(join_all((0..CROWD).map(|at| write(&client, add, at))));
-    assert!((2 * MOMENT..3 * MOMENT).contains(&world.shared.now().since(began)));
+    let time = world.shared.now().since(began);
+    assert!((2 * MOMENT..3 * MOMENT).contains(&time), "{time:?}");
     let failures = Vec::from_iter(results.into_iter().filter_map(Result::err));
     assert!(!failures.is_empty() && failures.iter().all(Error::is_retryable), "{failures:?}");
     assert_eq!(sum(&mut world), CROWD - failures.len());

@@ -75,7 +75,10 @@ impl TxnCore {
                 Tried::Absent => return self.forget_request(key).map(|()| Holder::None),
             },
         };
-        turn.into_iter().for_each(Turn::succeed);
+        if let Some(turn) = turn {
+            self.state.lock().has_queued |= turn.has_waited;
+            turn.succeed();
+        }
         let is_committing = self.with_open(|open| open.is_committing);
         let heartbeats = (*key == owner.primary && is_committing == Ok(false)).then(|| start_heartbeats(owner.clone()));
         if is_committing.is_err() {
@@ -102,7 +105,6 @@ impl TxnCore {
         // Commits without a caller must not pile up in a queue that moves.
         let is_awaited = || !self.is_abandoned.load(Ordering::Relaxed);
         let turn = Turn::take(&self.cluster, (wait, key.clone()), self.cluster.deadline(), &is_awaited).await;
-        self.state.lock().has_queued |= turn.has_waited;
         Ok(Some(turn))
     }
 

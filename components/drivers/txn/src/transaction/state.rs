@@ -24,7 +24,7 @@ pub struct State {
     pub footprint: Vec<KeyRange>,
     /// The written key at which the commit has had a conflict.
     pub lost_at: Option<Bytes>,
-    /// Whether it has waited for a lock behind other transactions of its process (T37).
+    /// Whether it has got a lock after a wait behind other transactions of its process (T37).
     pub has_queued: bool,
 }
 
