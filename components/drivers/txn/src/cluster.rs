@@ -18,7 +18,7 @@ use types::range::HexKey;
 use types::{Instant, KeyRange, RegionDescriptor, RequestError, SafePoints, Timestamp};
 
 use crate::closed::Closed;
-use crate::crowd::Crowds;
+use crate::crowd::{Crowds, Turn, Wait};
 use crate::error::Error;
 use crate::lease_records::Records;
 use crate::oracle::{MissingMembers, Oracle, PAUSES, SharedOracle};
@@ -164,6 +164,17 @@ impl ClusterSession {
 
     pub fn crowds(&self) -> &Crowds {
         &self.work.crowds
+    }
+
+    /// See [`Turn::take`].
+    pub async fn take_turn(
+        &self,
+        wait: Wait,
+        key: Bytes,
+        deadline: Instant,
+        is_awaited: &(dyn Fn() -> bool + Sync),
+    ) -> Turn<'_> {
+        Turn::take(self.crowds(), &self.host, (wait, key), self.timeout, deadline, is_awaited).await
     }
 
     pub fn timeout(&self) -> Duration {

@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::channel::oneshot;
+use layer::Host;
 use layer::slow::{Phase, during, note_obstacle};
+use mvcc::Mvcc;
 use parking_lot::Mutex;
 use types::Instant;
-
-use crate::cluster::ClusterSession;
 
 /// When no caller has got a turn for so long, the present turns stop counting.
 const STALL: Duration = Duration::from_secs(1);
@@ -76,7 +76,8 @@ struct Waiter {
 
 /// A caller's turn, or its place in the queue. It ends when this is dropped.
 pub struct Turn<'a> {
-    cluster: &'a ClusterSession,
+    crowds: &'a Crowds,
+    host: &'a Host<Mvcc>,
     name: Name,
     number: u64,
     /// The rest of the caller's time, from the beginning of its turn.
@@ -121,22 +122,23 @@ impl<'a> Turn<'a> {
     /// Waits for a turn, or until the deadline. Each success of an earlier caller gives a new timeout, as long as
     /// `is_awaited` says yes.
     pub async fn take(
-        cluster: &'a ClusterSession,
+        crowds: &'a Crowds,
+        host: &'a Host<Mvcc>,
         name: Name,
+        timeout: Duration,
         mut deadline: Instant,
         is_awaited: &(dyn Fn() -> bool + Sync),
     ) -> Self {
-        let (host, crowds, wait) = (cluster.host(), cluster.crowds(), name.0);
-        let reserve =
-            if wait == Wait::FurtherLock { DEADLOCK_RESERVE.min(cluster.timeout() / 2) } else { Duration::ZERO };
+        let wait = name.0;
+        let reserve = if wait == Wait::FurtherLock { DEADLOCK_RESERVE.min(timeout / 2) } else { Duration::ZERO };
         let number = {
             let last = &mut crowds.queues.lock().1;
             *last += 1;
             *last
         };
         crowds.losers.fetch_add(usize::from(wait == Wait::NextRun), Ordering::Relaxed);
-        let last_moment = host.now() + cluster.timeout().saturating_mul(MAX_TIMEOUTS);
-        let mut turn = Self { cluster, name, number, last_moment, left: Duration::ZERO, has_waited: false };
+        let last_moment = host.now() + timeout.saturating_mul(MAX_TIMEOUTS);
+        let mut turn = Self { crowds, host, name, number, last_moment, left: Duration::ZERO, has_waited: false };
         let mut may_go = false;
         loop {
             let now = host.now();
@@ -144,7 +146,7 @@ impl<'a> Turn<'a> {
                 let queues = &mut crowds.queues.lock().0;
                 let queue = queues.entry(turn.name.clone()).or_default();
                 if is_awaited() {
-                    deadline = deadline.max(last_moment.min(queue.moved_at + cluster.timeout()));
+                    deadline = deadline.max(last_moment.min(queue.moved_at + timeout));
                 }
                 turn.left = deadline.since(now);
                 if may_go || queue.turns.contains(&number) || turn.left <= reserve {
@@ -176,21 +178,21 @@ impl<'a> Turn<'a> {
 
     /// Ends the turn of a caller that has got what it wanted.
     pub fn succeed(self) {
-        if let Some(queue) = self.cluster.crowds().queues.lock().0.get_mut(&self.name) {
-            queue.moved_at = self.cluster.host().now();
+        if let Some(queue) = self.crowds.queues.lock().0.get_mut(&self.name) {
+            queue.moved_at = self.host.now();
         }
     }
 }
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
-        let crowds = self.cluster.crowds();
+        let crowds = self.crowds;
         crowds.losers.fetch_sub(usize::from(self.name.0 == Wait::NextRun), Ordering::Relaxed);
         let queues = &mut crowds.queues.lock().0;
         let Some(queue) = queues.get_mut(&self.name) else { return };
         queue.waiters.remove(&self.number);
         queue.turns.retain(|number| *number != self.number);
-        queue.call(self.name.0, self.cluster.host().now());
+        queue.call(self.name.0, self.host.now());
         if queue.turns.is_empty() {
             queues.remove(&self.name);
         }

@@ -33,8 +33,8 @@ const PESSIMISTIC_PATIENCE: Duration = Duration::from_secs(1);
 pub enum Mode {
     /// All others.
     Exclusive,
-    /// Only the owners of exclusive locks. A command takes its turn in this way. It needs the turn only for a moment, so
-    /// the lock is not renewed.
+    /// Only the owners of exclusive locks. A command takes its turn in this way. It needs the turn only for a moment,
+    /// so the lock is not renewed.
     Shared,
 }
 

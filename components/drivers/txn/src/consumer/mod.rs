@@ -94,9 +94,9 @@ impl<K, V> Consumer<K, V> {
     /// [`Error::Undetermined`]. So reserve the key, and revoke the lease in these two cases: the key then comes back.
     ///
     /// # Errors
-    /// Those of `transact`, and [`Error::Undecodable`]. The key then stays in the range. This consumer passes it for half
-    /// a second, and after each further failure twice as long, up to a minute. A panic of `body`, and a future that is
-    /// dropped during it, count as failures too.
+    /// Those of `transact`, and [`Error::Undecodable`]. The key then stays in the range. This consumer passes it for
+    /// half a second, and after each further failure twice as long, up to a minute. So later keys go first. A panic of
+    /// `body`, and a future that is dropped during it, count as failures too.
     pub fn take<T, F, B>(&self, body: B) -> Pending<impl Future<Output = Result<T, Error>> + use<K, V, T, F, B>>
     where
         B: FnMut(Transaction, K, V) -> F,

@@ -104,7 +104,7 @@ impl TxnCore {
         let wait = if self.with_open(|open| open.locks.is_some())? { Wait::FurtherLock } else { Wait::FirstLock };
         // Commits without a caller must not pile up in a queue that moves.
         let is_awaited = || !self.is_abandoned.load(Ordering::Relaxed);
-        let turn = Turn::take(&self.cluster, (wait, key.clone()), self.cluster.deadline(), &is_awaited).await;
+        let turn = self.cluster.take_turn(wait, key.clone(), self.cluster.deadline(), &is_awaited).await;
         Ok(Some(turn))
     }
 

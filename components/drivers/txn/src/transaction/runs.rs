@@ -99,7 +99,7 @@ impl<'a> Runs<'a> {
 
     async fn queue(&mut self, key: Bytes) {
         let deadline = self.cluster.host().now() + self.retry.left();
-        let turn = Box::pin(Turn::take(self.cluster, (Wait::NextRun, key), deadline, &|| true));
+        let turn = Box::pin(self.cluster.take_turn(Wait::NextRun, key, deadline, &|| true));
         let turn = during(Phase::Conflict, turn).await;
         self.retry = self.cluster.retry_for(turn.left);
         self.turn = Some(turn);

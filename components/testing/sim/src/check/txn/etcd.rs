@@ -1,4 +1,5 @@
-//! The checker `etcd`: the answers of etcd fronts fit a model whose revisions rise, and are otherwise free (E1 to E7, E17).
+//! The checker `etcd`: the answers of etcd fronts fit a model whose revisions rise, and are otherwise free (E1 to E7,
+//! E17).
 //!
 //! The model takes from the history only which key was written when, and with which value. It counts versions and
 //! create revisions itself. A call must show the model at its header's revision, and a watch must show the model's
