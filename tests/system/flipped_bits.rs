@@ -48,7 +48,7 @@ impl Bank {
     async fn open(cluster: &Cluster) -> Self {
         let db = connect(cluster.endpoints()).await.unwrap();
         let fill = db.transact(async |txn| {
-            (0..CUSTOMERS).for_each(|customer| ACCOUNTS.put(&txn, &customer, &100));
+            (0..CUSTOMERS).for_each(|customer| ACCOUNTS.put(&txn, customer, 100));
             (0..STATEMENTS).map(statement).for_each(|(key, value)| txn.put(key, value));
             Ok(())
         });
@@ -59,10 +59,10 @@ impl Bank {
     async fn pay(&self, receipt: u64, payer: u64, payee: u64) -> Result<(), raftyard::TxnError> {
         let payment = self.db.transact(|txn| async move {
             for (customer, change) in [(payer, -1), (payee, 1)] {
-                let balance = ACCOUNTS.get(&txn, &customer).await?.expect("each customer has an account");
-                ACCOUNTS.put(&txn, &customer, &(balance + change));
+                let balance = ACCOUNTS.get(&txn, customer).await?.expect("each customer has an account");
+                ACCOUNTS.put(&txn, customer, balance + change);
             }
-            RECEIPTS.put(&txn, &receipt, &payer);
+            RECEIPTS.put(&txn, receipt, payer);
             Ok(())
         });
         payment.await.map(|()| self.paid.borrow_mut().push(receipt))
@@ -73,7 +73,7 @@ impl Bank {
         let sum = self.db.transact(async |txn| {
             let mut sum = 0;
             for customer in 0..CUSTOMERS {
-                sum += ACCOUNTS.get(&txn, &customer).await?.expect("each customer has an account");
+                sum += ACCOUNTS.get(&txn, customer).await?.expect("each customer has an account");
             }
             Ok(sum)
         });
@@ -104,7 +104,7 @@ impl Bank {
             self.read_statement(number).await.unwrap();
         }
         for receipt in self.paid.take() {
-            assert!(RECEIPTS.get(&self.db, &receipt).await.unwrap().is_some(), "payment {receipt} is lost");
+            assert!(RECEIPTS.get(&self.db, receipt).await.unwrap().is_some(), "payment {receipt} is lost");
         }
     }
 }
@@ -218,8 +218,12 @@ fn a_flipped_bit_ends_in_three_whole_copies() {
             })
             .await;
             let paid = bank.paid.borrow().len();
-            println!("seed {seed}: {round:?}; {paid} payments, {} failed calls", bank.failures.get());
-            assert!(paid > 0 && round.operator.is_empty(), "one bad bit needs no operator");
+            let (Round { hit, is_rebuilt, restarts, operator }, failures) = (round, bank.failures.get());
+            println!(
+                "seed {seed}: {hit}; rebuilt: {is_rebuilt}; {restarts} restarts; operator: {operator:?}; \
+                 {paid} payments, {failures} failed calls"
+            );
+            assert!(paid > 0 && operator.is_empty(), "one bad bit needs no operator");
             bank.check_all().await;
             assert!(cluster.routes().await.iter().all(|route| route.descriptor.peers.len() == 3));
             compare_replicas(&cluster).await;

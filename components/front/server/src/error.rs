@@ -2,14 +2,12 @@
 
 use std::io;
 
-use apply::ApplyError;
 use client::PdError;
 use coordinator::discovery::HostedError;
 use engine::EngineError;
 use metadata::CoordinatorError;
 use metadata::rebuild::RebuildError;
 use net::SecurityError;
-use region::RegionError;
 use store::StoreError;
 use types::codec::DecodeError;
 use types::{ClusterKind, ErrorCode, StoreId};
@@ -195,13 +193,7 @@ impl NodeError {
 
 /// See [`NodeError::is_damage`].
 pub(crate) fn is_store_damage(error: &StoreError) -> bool {
-    match error {
-        StoreError::Engine(error)
-        | StoreError::Region(RegionError::Engine(error))
-        | StoreError::Apply(ApplyError::Engine(error)) => is_engine_damage(error),
-        StoreError::Restore { .. } => true,
-        _ => false,
-    }
+    matches!(error, StoreError::Restore { .. }) || error.of_engine().is_some_and(is_engine_damage)
 }
 
 fn is_engine_damage(error: &EngineError) -> bool {

@@ -99,7 +99,7 @@ bugs! {
     damage_that_is_compacted: "damage-compacted", "H2", Calm in a_leaders_table_is_damaged,
         "A store goes on with its compactions beside a damaged file.",
         &[("opening", "checksum mismatch")];
-    a_damaged_file_that_is_deleted: "damaged-file-deleted", "H2", Calm in a_leaders_table_is_damaged,
+    a_damaged_file_that_is_deleted: "damaged-file-deleted", "H2", Calm in a_damaged_table_keeps_its_keys,
         "A store deletes a damaged file, with all keys that it has held.",
         &[("replay", ""), ("fences", ""), ("ledger", "")];
     a_wiped_store_that_votes: "wiped-store-votes", "D14", Disk,
