@@ -27,6 +27,8 @@ const CLIENTS: u64 = 2;
 /// Values that no one changes, in all regions.
 const STATEMENTS: u64 = 520;
 
+const MAX_FLIPS: usize = 12;
+
 const PAUSE: Duration = Duration::from_millis(30);
 
 /// The folders and the endings of the files that may be hit.
@@ -122,9 +124,9 @@ fn flip(folder: &Path, ending: &str, rng: &mut Rng) -> Option<(PathBuf, Vec<u8>)
     Some((path, bytes))
 }
 
-/// What a round has taken.
+/// What a flipped bit has taken.
 #[derive(Debug, Default)]
-struct Round {
+struct Flip {
     hit: String,
     is_rebuilt: bool,
     /// Starts by the service manager, after the server has ended by itself.
@@ -133,7 +135,7 @@ struct Round {
     operator: Vec<String>,
 }
 
-async fn damage_and_repair(cluster: &mut Cluster, rng: &mut Rng) -> Round {
+async fn damage_and_repair(cluster: &mut Cluster, rng: &mut Rng) -> Flip {
     let (_, leader) = cluster.route(&mvcc::key::encode(b"accounts")).await;
     let victim = (leader + rng.below(2) as usize) % 3;
     let id = cluster.store_id(victim).await;
@@ -158,10 +160,10 @@ async fn damage_and_repair(cluster: &mut Cluster, rng: &mut Rng) -> Round {
     }
     let role = if victim == leader { "leader" } else { "follower" };
     let state = if is_off { "stopped" } else { "running" };
-    let mut round = Round { hit: format!("{folder}/*.{ending} of a {state} {role}"), ..Round::default() };
+    let mut story = Flip { hit: format!("{folder}/*.{ending} of a {state} {role}"), ..Flip::default() };
     until("the cluster has three whole copies", async || {
         if cluster.stores[victim].ended().is_some() {
-            round.restarts += 1;
+            story.restarts += 1;
             cluster.stores[victim].start();
         }
         let stores: Value =
@@ -169,18 +171,17 @@ async fn damage_and_repair(cluster: &mut Cluster, rng: &mut Rng) -> Round {
         let mut repairs = stores["stores"].as_array().into_iter().flatten().map(|store| &store["repair"]);
         if let Some(repair) = repairs.find(|repair| repair["state"] == "needs-operator") {
             cluster.ctl(&["store", "rebuild", &id.to_string()])?;
-            round.operator.push(repair["detail"].to_string());
+            story.operator.push(repair["detail"].to_string());
         }
-        // A compaction may replace a file without a look at the bad byte.
         let is_there = fs::read(&path).is_ok_and(|bytes| bytes.starts_with(&spoiled));
         if is_there || data.join("DAMAGED").exists() || data.join("damaged").exists() {
             tokio::time::sleep(Duration::from_millis(500)).await;
-            return Err(format!("{round:?}: {}", cluster.ctl(&["health"]).unwrap_or_else(|said| said)));
+            return Err(format!("{story:?}: {}", cluster.ctl(&["health"]).unwrap_or_else(|said| said)));
         }
         health(|words| cluster.ctl(words))
     })
     .await;
-    Round { is_rebuilt: cluster.store_id(victim).await != id, ..round }
+    Flip { is_rebuilt: cluster.store_id(victim).await != id, ..story }
 }
 
 async fn compare_replicas(cluster: &Cluster) {
@@ -211,17 +212,23 @@ fn a_flipped_bit_ends_in_three_whole_copies() {
             cluster.healthy().await;
             let (bank, mut rng) = (Bank::open(&cluster).await, Rng::new(seed));
             let clients = join_all((0..CLIENTS).map(|client| bank.use_it(client, Rng::new(rng.next_u64()))));
-            let (_, round) = join(clients, async {
-                let round = damage_and_repair(&mut cluster, &mut rng).await;
+            let (_, mut flips) = join(clients, async {
+                // A compaction may replace a file without a look at the bad byte. Then another bit flips.
+                let mut flips = Vec::new();
+                while flips.last().is_none_or(|flip: &Flip| !flip.is_rebuilt) {
+                    assert!(flips.len() < MAX_FLIPS, "no flip was noticed: {flips:?}");
+                    flips.push(damage_and_repair(&mut cluster, &mut rng).await);
+                }
                 bank.is_over.set(true);
-                round
+                flips
             })
             .await;
             let paid = bank.paid.borrow().len();
-            let (Round { hit, is_rebuilt, restarts, operator }, failures) = (round, bank.failures.get());
+            let (Flip { hit, restarts, operator, .. }, failures) = (flips.pop().unwrap(), bank.failures.get());
             println!(
-                "seed {seed}: {hit}; rebuilt: {is_rebuilt}; {restarts} restarts; operator: {operator:?}; \
-                 {paid} payments, {failures} failed calls"
+                "seed {seed}: {hit}; {restarts} restarts; operator: {operator:?}; \
+                 {paid} payments, {failures} failed calls; {} flips were gone before a read",
+                flips.len()
             );
             assert!(paid > 0 && operator.is_empty(), "one bad bit needs no operator");
             bank.check_all().await;

@@ -44,6 +44,7 @@ scenes! {
     the_scrub_finds_a_cold_table: 1;
     // A store that a compaction has stopped stops again after each start (H2).
     a_compaction_meets_damage: 1;
+    only_reads_see_the_damage: 1;
     a_damaged_table_keeps_its_keys: 1;
     // A new tenure commits without a question to the oracle (T10; TiKV 8468).
     a_new_leader_commits: 1;

@@ -21,6 +21,8 @@ const FLUSHES_PER_COMPACTION: u32 = 4;
 pub enum TableFault {
     /// A checksum does not match.
     Corruption,
+    /// Reads refuse the table, but its checksums match.
+    Unverifiable,
     /// The disk gives an error.
     Io,
 }
@@ -42,7 +44,7 @@ struct Bad {
 impl Bad {
     fn error(&self) -> EngineError {
         match self.fault {
-            TableFault::Corruption => {
+            TableFault::Corruption | TableFault::Unverifiable => {
                 EngineError::Corruption { engine: "state", cause: format!("Corruption: checksum mismatch in {NAME}") }
             }
             TableFault::Io => FaultPoint::StateRead.io(format!("{NAME}: Input/output error")),
@@ -85,7 +87,8 @@ impl DataFiles for BadTable {
     }
 
     fn verify(&self, _: &DataFile) -> Result<()> {
-        self.found.lock().as_ref().map_or(Ok(()), |bad| Err(bad.error()))
+        let found = self.found.lock();
+        found.as_ref().filter(|bad| bad.fault != TableFault::Unverifiable).map_or(Ok(()), |bad| Err(bad.error()))
     }
 
     fn hold_compactions(&self, is_held: bool) {

@@ -110,7 +110,7 @@ impl Repair {
             && self.state.lock().marks.iter().any(|mark| mark.covers(keys_of(region)))
     }
 
-    /// Marks the keys of a failed read; `None` stands for the whole store. False if the error says nothing about a file.
+    /// Marks the keys of a failed read, or with `None` the whole store. False if the error says nothing about a file.
     pub(crate) fn mark(&self, keys: Option<&KeyRange>, error: &EngineError) -> bool {
         if !matches!(error, EngineError::Corruption { .. } | EngineError::Io { .. }) {
             return false;

@@ -9,7 +9,7 @@ use engine::{DataFile, EngineError, Family, StateBatch};
 use slog::info;
 use types::{Instant, planted};
 
-use super::{Mark, Repair};
+use super::{MAX_MARKS, Mark, Repair};
 
 /// A file is damaged when it has failed its checksum so often, with these pauses. Bad memory spoils only one read.
 const MISMATCHES: u32 = 3;
@@ -42,13 +42,15 @@ pub(crate) struct Scrubber {
     due: Instant,
     /// When the last pass ended, or the store started.
     ended: Instant,
+    /// The causes of the last reads that have met damage in files which then passed their check.
+    unconfirmed: VecDeque<String>,
 }
 
 impl Scrubber {
     pub(crate) fn new(repair: &Arc<Repair>) -> Self {
         let now = repair.env.clock.now();
         let due = now + repair.env.config.scrub_interval.min(FIRST_REST);
-        Self { repair: Arc::clone(repair), pass: None, due, ended: now }
+        Self { repair: Arc::clone(repair), pass: None, due, ended: now, unconfirmed: VecDeque::new() }
     }
 
     /// Reads the files that are due. An error never stops the store: it ends in a mark, or in health.
@@ -88,14 +90,17 @@ impl Scrubber {
     }
 
     /// Reads the files of a mark again, if that is due (H2).
-    fn confirm(&self, number: usize, now: Instant) {
-        let repair = &self.repair;
+    fn confirm(&mut self, number: usize, now: Instant) {
+        let repair = Arc::clone(&self.repair);
         let mut mark = repair.state.lock().marks[number].clone();
         if mark.due.is_none_or(|due| due > now) {
             return;
         }
         mark.due = Some(now + PAUSE);
         match self.first_failure(&mark) {
+            Ok(None) if mark.mismatches.is_some() && self.keeps_returning(&mark.cause) => {
+                mark.mismatches = Some(MISMATCHES);
+            }
             Ok(None) => {
                 info!(repair.env.logger, "the files can be read again"; "cause" => &mark.cause);
                 return self.end_mark(number);
@@ -117,6 +122,13 @@ impl Scrubber {
             mark.due = mark.due.filter(|_| !repair.record(mark.cause.clone()));
         }
         repair.state.lock().marks[number] = mark;
+    }
+
+    /// Counts a read's verdict that the check has not confirmed. A check cannot see all that a read refuses.
+    fn keeps_returning(&mut self, cause: &str) -> bool {
+        self.unconfirmed.truncate(MAX_MARKS);
+        self.unconfirmed.push_front(cause.to_owned());
+        self.unconfirmed.iter().filter(|earlier| *earlier == cause).count() >= MISMATCHES as usize
     }
 
     /// Reads the file that the error names, or else each file that may hold the marked keys.

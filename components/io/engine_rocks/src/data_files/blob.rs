@@ -4,7 +4,7 @@
 //!
 //! | part | bytes |
 //! |---|---|
-//! | header | magic: 4, version: 4, column family: 4, flags: 1, compression: 1, unused: 16 |
+//! | header | magic: 4, version: 4, column family: 4, flags: 1, compression: 1, zeros: 16 |
 //! | record | length of the key: 8, of the value: 8, unused: 8, checksum of these: 4, of the rest: 4, key, value |
 //! | footer | magic: 4, count of records: 8, unused: 16, checksum of these: 4 |
 
@@ -53,7 +53,8 @@ fn first_damage(mut file: impl Read, bytes: u64) -> std::io::Result<Option<u64>>
     };
     let matches = |part: &[u8], sum: &[u8]| checksum(part).to_le_bytes() == sum;
     let Some(footer_at) = bytes.checked_sub(HEAD_BYTES).filter(|at| *at >= HEADER_BYTES) else { return Ok(Some(0)) };
-    if !take(HEADER_BYTES)?.starts_with(&HEADER_START) {
+    let header = take(HEADER_BYTES)?;
+    if !header.starts_with(&HEADER_START) || !header.ends_with(&[0; 16]) {
         return Ok(Some(0));
     }
     let mut at = HEADER_BYTES;

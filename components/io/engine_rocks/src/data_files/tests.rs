@@ -59,7 +59,7 @@ fn each_kind_of_file_passes_and_a_flipped_bit_does_not() {
         // The ends have the headers, filters, indexes and footers.
         let bits = 8 * file.bytes;
         let places = (0..12).map(|turn| bits - 1 - rng.below([bits, bits.min(8000), 400][turn % 3]));
-        for bit in places.chain([0, 99, bits - 1]) {
+        for bit in places.chain([0, 99, 160, bits - 1]) {
             assert!(finds_flip(files, data.path(), file, bit), "bit {bit} of {file:?}");
         }
     }

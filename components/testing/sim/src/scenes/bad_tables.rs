@@ -120,6 +120,19 @@ pub(super) fn a_damaged_table_keeps_its_keys(stage: &mut StagedCluster<'_>) -> P
     stage.require_values(&KEYS)
 }
 
+/// The table passes each check. The third read that fails in the same way decides.
+pub(super) fn only_reads_see_the_damage(stage: &mut StagedCluster<'_>) -> Played {
+    stage.open_with_bad_tables(&[0], TableFault::Unverifiable)?;
+    for reads in 0..3 {
+        let found = stage.soundness(0);
+        require(found.damage.is_none(), "two failed reads are no proof", (reads, found))?;
+        stage.lead("b", 0)?;
+        stage.require_values(&["b"])?;
+        stage.pass(Duration::from_secs(3))?;
+    }
+    stage.await_record(0)
+}
+
 /// A disk gives errors for a while. That is no damage.
 pub(super) fn read_errors_pass(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_with_bad_tables(&[0], TableFault::Io)?;

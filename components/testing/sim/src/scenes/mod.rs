@@ -218,6 +218,7 @@ pub const SCENES: &[Scene] = &[
     scene!(bad_tables::read_errors_pass),
     scene!(bad_tables::the_scrub_finds_a_cold_table),
     scene!(bad_tables::a_compaction_meets_damage),
+    scene!(bad_tables::only_reads_see_the_damage),
     scene!(bad_tables::a_damaged_table_keeps_its_keys),
     scene!(slow_disks::all_disks_are_slow),
     scene!(slow_disks::all_disks_are_slow_under_the_coordinator by Init),
