@@ -93,7 +93,8 @@ impl DataFiles for RocksFiles {
         }
         let option = [("disable_auto_compactions", if is_held { "true" } else { "false" })];
         // The log engine's only family has the name of the first one.
-        let mut families = crate::state::FAMILIES.into_iter().filter_map(|of| self.db.cf_handle(of.name()));
+        let mut families =
+            Family::ALL.into_iter().chain([Family::Expiry]).filter_map(|of| self.db.cf_handle(of.name()));
         if let Err(error) = families.try_for_each(|family| self.db.set_options_cf(family, &option)) {
             warn!(self.logger, "compactions go on as before"; "engine" => self.engine.name(), "cause" => %error);
             // So the next call tries again.
