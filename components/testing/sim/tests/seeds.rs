@@ -73,7 +73,9 @@ fn disks_that_are_slow() {
 fn stores_that_are_evicted_and_buried() {
     let (mut evictions, mut burials) = (0, 0);
     let both = (0..MOST_SEEDS).any(|seed| {
-        let report = passes(seed, Profile::Calm);
+        // A store can leave only where others take its place.
+        let report = run(&Settings { stores: 5, regions: 6, steps: 30_000, ..Settings::new(seed, Profile::Calm) });
+        let report = report.unwrap_or_else(|failure| panic!("seed {seed}: {}", failure.what));
         (evictions, burials) = (evictions + report.scheduled[Scheduler::Evict as usize], burials + report.burials);
         evictions > 0 && burials > 0
     });
