@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use net::Security;
 use overview::answers::{CoordinatorNow, Region, Store, Stores};
+use overview::hosting::{Hosting, Mode};
 use overview::poll::Settings;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -46,12 +47,14 @@ pub struct AdminClient {
     pub(super) security: Security,
     /// From the first answer about the kind. All clones share it.
     pub(super) is_limited: Arc<OnceLock<bool>>,
+    /// The cluster that the first address has named, if its stores host the coordinator. All clones share it.
+    pub(super) first_cluster: Arc<OnceLock<u64>>,
 }
 
 impl AdminClient {
     /// The cluster of the coordinator at one of these addresses. Each request has this timeout.
     pub fn new(pd: Vec<String>, timeout: Duration) -> Self {
-        Self { pd, timeout, security: Security::plain(), is_limited: Arc::default() }
+        Self { pd, timeout, security: Security::plain(), is_limited: Arc::default(), first_cluster: Arc::default() }
     }
 
     /// The same, with connections protected in this way.
@@ -78,7 +81,23 @@ impl AdminClient {
         let mut failure = None;
         let mut of_store = None;
         let mut unanswered = Vec::new();
-        for address in &self.pd {
+        let mut cluster = self.first_cluster.get().copied();
+        for (place, address) in self.pd.iter().enumerate() {
+            // A server of another cluster may have taken the address. It must not answer in the place of ours.
+            if let Some(own) = cluster.filter(|_| place > 0) {
+                match self.hosting_at(address).await {
+                    Ok(view) if view.cluster_id.is_some_and(|other| other != own) => {
+                        let cause = "a server of another cluster answers".to_owned();
+                        unanswered.push(HttpError::Unreachable { address: address.clone(), cause, listens: false });
+                        continue;
+                    }
+                    Err(error) if error.unanswered().is_some() => {
+                        unanswered.extend(error.unanswered().cloned());
+                        continue;
+                    }
+                    _ => {}
+                }
+            }
             let answer = self.ask(Receiver::default(), address, method, path, body.as_ref()).await;
             if let Some(failure) = answer.as_ref().err().and_then(AskError::unanswered) {
                 unanswered.push(failure.clone());
@@ -93,6 +112,9 @@ impl AdminClient {
                 // A command may have been carried out: another address must not get it, too.
                 Err(error @ AskError::Refused { status: 503, .. }) if method == Method::Get => {
                     failure = failure.or(Some(error));
+                    if cluster.is_none() && place + 1 < self.pd.len() {
+                        cluster = self.hosting_at(address).await.ok().as_ref().and_then(hosted_cluster);
+                    }
                 }
                 answer => return answer,
             }
@@ -348,6 +370,11 @@ impl AdminClient {
     }
 }
 
+/// The cluster of a server, if its stores host the coordinator.
+pub(super) fn hosted_cluster(view: &Hosting) -> Option<u64> {
+    view.cluster_id.filter(|_| view.mode == Mode::Hosted)
+}
+
 fn settings(config: &Value) -> Settings {
     let schedule = &config["schedule"];
     // TiKV's `pd-server` writes switches as text.
@@ -461,6 +488,47 @@ mod tests {
             assert_eq!(regions.iter().map(|region| region["id"].as_u64()).collect::<Vec<_>>(), [Some(7), Some(8)]);
             server.abort();
         }
+    }
+
+    #[tokio::test]
+    async fn another_cluster_does_not_answer_for_one_without_a_quorum() {
+        let server = async |cluster_id: u64, serves: bool| {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let address = listener.local_addr().unwrap().to_string();
+            let view = json!({ "mode": "hosted", "cluster_id": cluster_id, "serving": serves.then(|| json!({})) });
+            tokio::spawn(serve(listener, move |path| match path {
+                "/raftyard/coordinator" => (200, view.clone()),
+                _ if serves => (200, json!(cluster_id)),
+                _ => (503, json!("not leader")),
+            }));
+            address
+        };
+        let [leaderless, foreign, ours] = [server(7, false).await, server(8, true).await, server(7, true).await];
+        let client = |addresses: &[&String]| {
+            AdminClient::new(addresses.iter().copied().cloned().collect(), Duration::from_secs(30))
+        };
+        let cluster = client(&[&leaderless, &foreign]);
+        // Before and after the client has noted the cluster of its first address.
+        for _ in 0..2 {
+            let answer = cluster.pd(Method::Get, "/stores", None).await;
+            assert!(matches!(answer, Err(AskError::Refused { status: 503, .. })), "{answer:?}");
+            assert_eq!(cluster.hosting().await.unwrap().cluster_id, Some(7));
+        }
+        assert_eq!(client(&[&leaderless, &foreign, &ours]).pd(Method::Get, "/stores", None).await.unwrap(), 7);
+    }
+
+    #[tokio::test]
+    async fn a_store_that_has_moved_since_the_last_poll_is_asked_at_its_new_address() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let watch = crate::admin::Watch::new(&AdminClient::new(vec![address.clone()], Duration::ZERO), Vec::new);
+        tokio::spawn(serve(listener, move |path| match path {
+            "/pd/api/v1/stores" => (200, json!({ "stores": [{ "store": { "id": 1, "status_address": address } }] })),
+            _ => released(path),
+        }));
+        let old = json!({ "store": { "id": 1, "status_address": testkit::ports::free_address() } });
+        let poll = watch.poller.poll(&mut vec![serde_json::from_value(old).unwrap()]).await;
+        assert!(poll.probes.answers.contains_key(&StoreId(1)) && poll.probes.unanswered.is_empty());
     }
 
     /// A cluster of one store and one region, whose processes answer as this function says.

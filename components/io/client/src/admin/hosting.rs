@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use types::{ClusterKind, StoreId};
 
-use super::cluster::{AdminClient, read};
+use super::cluster::{AdminClient, hosted_cluster, read};
 use super::error::{AskError, Whom};
 use crate::http::{Method, Receiver};
 
@@ -40,11 +40,20 @@ impl AdminClient {
         let rank = |view: &Result<Hosting, AskError>| {
             view.as_ref().ok().map(|view| (view.mode == Mode::Hosted, view.mode != Mode::Empty))
         };
-        for address in &self.pd {
+        let mut cluster = self.first_cluster.get().copied();
+        for (place, address) in self.pd.iter().enumerate() {
             let view = self.hosting_at(address).await;
             if let Some(failure) = view.as_ref().err().and_then(AskError::unanswered) {
                 unanswered.push(failure.clone());
                 continue;
+            }
+            let named = view.as_ref().ok().and_then(hosted_cluster);
+            if place > 0 && cluster.zip(named).is_some_and(|(own, named)| own != named) {
+                continue;
+            }
+            cluster = cluster.or(named);
+            if let Some(named) = named.filter(|_| place == 0) {
+                self.first_cluster.get_or_init(|| named);
             }
             let leader = view.as_ref().ok().filter(|view| view.leader != view.store_id);
             if let Some(leader) = leader.and_then(|view| view.address_of(view.leader?))

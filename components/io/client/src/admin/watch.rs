@@ -145,6 +145,14 @@ impl Poller {
             return Poll { pd_error: Some(message.clone()), is_denied: true, ..Poll::default() };
         }
         let regions = stores.and_then(|stores| {
+            // The first probe has asked these at their former addresses.
+            let has_moved = |store: &&Store| {
+                known.iter().any(|old| old.id() == store.id() && old.store.status_address != store.store.status_address)
+            };
+            for store in stores.iter().filter(has_moved) {
+                poll.probes.answers.remove(&store.id());
+                poll.probes.unanswered.remove(&store.id());
+            }
             *known = stores;
             regions
         });
