@@ -353,6 +353,10 @@ scenes! {
     a_second_store_is_lost_at_each_step: 0;
     // Two stores get the permit at once (H5).
     two_stores_are_damaged: 0;
+    // A store with a bad table counts as a whole copy (H5).
+    the_scrub_for_a_permit_finds_damage: 0;
+    // A connected store counts for a quorum, although its replica does not follow (H5).
+    a_replica_lags_beside_a_damaged_store: 0;
     // A peer applies a split in its tail that may never have been committed (U5).
     // A store takes a ban, and an earlier release can still start on its disk (U3).
     a_split_is_never_committed: 0;

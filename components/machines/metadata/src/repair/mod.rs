@@ -137,8 +137,11 @@ impl Repairs {
         let rebuild = facts.meta.rebuilds.get(&store).filter(|_| facts.meta.live_store(store).is_ok());
         let case = self.cases.get(&store);
         if let Some(RebuildRecord { successor: Some(successor), damage, .. }) = rebuild {
-            let left = facts.placement.cluster().peers(store);
-            let detail = format!("its server has joined as store {successor}, and {left} replicas are left to copy");
+            let rest = match facts.placement.cluster().peers(store) {
+                0 => "all replicas are copied: the old store is removed in a moment".to_owned(),
+                left => format!("{left} replicas are left to copy"),
+            };
+            let detail = format!("its server has joined as store {successor}, and {rest}");
             return status(damage, "rebuilding", detail);
         }
         if let Some(case) = case.filter(|case| !case.is_silent(facts.at.now)) {

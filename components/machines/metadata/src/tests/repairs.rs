@@ -179,7 +179,8 @@ fn both_halves_of_a_joint_configuration_need_their_quorum() {
 
 #[test]
 fn doubtful_cases_wait_for_an_order() {
-    let cases: [(&str, fn(&mut Cluster)); 6] = [
+    type Prepare = fn(&mut Cluster);
+    let cases: [(&str, Prepare); 6] = [
         ("last copy", |cluster| cluster.server().has_diverged = true),
         ("enable-rebuild", |cluster| cluster.configure("schedule.enable-rebuild", "false").unwrap()),
         ("new address", |cluster| cluster.server().has_moved = true),

@@ -384,8 +384,10 @@ fn records_unknown_to_earlier_release(bench: &Bench) -> usize {
 fn back_at_the_defaults_an_earlier_release_knows_every_record() {
     let mut bench = bench();
     let keys_before: Vec<_> = bench.durable.keys().cloned().collect();
-    let later: Vec<&str> =
-        placement::config::SETTINGS.into_iter().filter(|name| !EARLIER_SETTINGS.contains(name)).collect();
+    // This one gets no record before level 2, which earlier releases refuse anyway.
+    assert!(configure(&mut bench, &[("schedule.enable-rebuild", "false")]).is_err());
+    let is_later = |name: &&str| !EARLIER_SETTINGS.contains(name) && *name != "schedule.enable-rebuild";
+    let later: Vec<&str> = placement::config::SETTINGS.into_iter().filter(is_later).collect();
     for name in &later {
         configure(&mut bench, &[(name, "7")]).or_else(|_| configure(&mut bench, &[(name, "7s")])).unwrap();
     }

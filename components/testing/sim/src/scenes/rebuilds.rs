@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use engine::memory::TableFault;
 use engine::{Damage, DamageKind, Disk};
 use metadata::{Change, Reply};
-use types::{PeerRole, StoreId};
+use mvcc::key;
+use types::{KeyRange, PeerRole, StoreId};
 
 use super::stage::{MOMENT, Played, StagedCluster, require};
 use crate::process::starting;
@@ -179,5 +181,34 @@ pub(super) fn two_stores_are_damaged(stage: &mut StagedCluster<'_>) -> Played {
         let order = Change::RebuildStore { store, reply: Reply::new(drop) };
         stage.simulation.world.tell_operator(|coordinator| coordinator.request(order))?;
     }
+    stage.end_whole()
+}
+
+/// A second store has a bad table that no one has read. The scrub for the permit finds it.
+pub(super) fn the_scrub_for_a_permit_finds_damage(stage: &mut StagedCluster<'_>) -> Played {
+    stage.open_rebuilding()?;
+    stage.lead("second", 0)?;
+    stage.put("x")?;
+    let keys = KeyRange::new(key::encode(b"w"), key::encode(b"y"));
+    stage.simulation.world.nodes[1].disk.set_bad_table(Some((keys, TableFault::Corruption)));
+    stage.spoil(DAMAGED)?;
+    stage.await_world("both stores wait for a person", |world| {
+        [1, DAMAGED].iter().all(|node| state(world, *node) == Some("needs-operator"))
+    })
+}
+
+/// A second store runs and is scrubbed, but its replica of one region gets no entries.
+pub(super) fn a_replica_lags_beside_a_damaged_store(stage: &mut StagedCluster<'_>) -> Played {
+    stage.open_rebuilding()?;
+    stage.lead("first", 0)?;
+    let region = stage.leader(b"first")?.1.descriptor.id;
+    stage.simulation.world.unheard = Some((region, StoreId(2)));
+    stage.put("first")?;
+    stage.spoil(DAMAGED)?;
+    stage.pass(3 * STALE)?;
+    let found = state(&stage.simulation.world, DAMAGED);
+    require(found == Some("waiting"), "the region needs the damaged store", found)?;
+    stage.put("first")?;
+    stage.simulation.world.unheard = None;
     stage.end_whole()
 }
