@@ -248,6 +248,8 @@ pub struct Damage {
     pub cause: String,
     /// Whether the store has confirmed the damage, and recorded it.
     pub is_lasting: bool,
+    /// Whether its engines stay shut, so that it never votes again.
+    pub is_shut: bool,
     /// The regions that may have keys in the bad files.
     pub regions: BTreeSet<u64>,
 }

@@ -297,7 +297,10 @@ fn recover(failed: &BTreeSet<u64>) -> String {
 /// A sentence for a quorum that silent stores have taken along. It names all silent stores, because a recovery needs
 /// all others.
 fn last_resort(poll: &Poll) -> String {
-    let silent: BTreeSet<u64> = poll.probes.silent.iter().map(|store| store.0).collect();
+    // A store with shut engines answers, but never votes again (H5).
+    let shut = poll.probes.answers.iter().filter(|(_, now)| now.damage.as_ref().is_some_and(|damage| damage.is_shut));
+    let silent: BTreeSet<u64> =
+        poll.probes.silent.iter().chain(shut.map(|(store, _)| store)).map(|store| store.0).collect();
     let are = agree(&silent, "store is", "stores are");
     if silent.is_empty() {
         String::new()

@@ -62,6 +62,7 @@ impl Shut<'_> {
         let pd = self.client(identity);
         let waits = format!("store {store} is damaged ({}), and only waits for its rebuild", damage.cause);
         self.starting.wait_for(&waits);
+        self.starting.show_damage(Some(damage.cause.clone()));
         let petition = node::agent::petition(identity.ident, damage, server(self.dir, identity, self.address));
         let used_size = damaged::store_bytes(self.dir);
         let mut told = String::new();
@@ -103,6 +104,7 @@ impl Shut<'_> {
         intent::write(self.dir, StoreIdent { store, instance: entropy_seed().into(), ..old })?;
         // After the intent: from here on a start takes the directory for a new store.
         damaged::finish(self.dir, old.store).map_err(self.unwritable())?;
+        self.starting.show_damage(None);
         warn!(self.logger, "the damaged store is set aside, and the server joins as a new store";
             "old_store_id" => old.store.0, "store_id" => store.0);
         Ok(())

@@ -38,6 +38,9 @@ fn damaged(poll: &Poll, store: &Store) -> Option<Problem> {
     let of = if regions.is_empty() { String::new() } else { format!(" in {}", name("region", &regions)) };
     let (is, next) = match repair {
         Some(repair) => ("is damaged", repair.detail.as_str()),
+        None if own.is_some_and(|own| own.is_shut) => {
+            ("is damaged", "it stays shut, and its rebuild needs a quorum without it: start the stores that are off")
+        }
         None if own.is_some_and(|own| own.is_lasting) => (
             "is damaged",
             "keep its data, and replace it: see \"A store's disk is damaged or lost\" in docs/failures.md",
@@ -80,7 +83,7 @@ fn without_whole_replica(poll: &Poll) -> Option<Problem> {
     of_keys(Kind::NoWholeReplica, poll.regions.iter().filter(is_lost), |ids| {
         format!(
             "{} no whole replica: some keys may not be read. Keep all data directories. If the disks do not recover, \
-             restore a backup into a new cluster with `raftyard ctl backup restore`.",
+             restore a backup into a new cluster with `raftyard ctl backup restore FOLDER`.",
             agree(ids, "has", "have")
         )
     })

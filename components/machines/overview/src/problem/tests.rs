@@ -425,6 +425,19 @@ fn a_damaged_store_is_named_with_its_next_step() {
 }
 
 #[test]
+fn stores_with_shut_engines_are_named_for_a_recovery() {
+    let mut poll = proven();
+    for store in [2, 3] {
+        let damage = json!({ "cause": "a lost tail", "is_lasting": true, "is_shut": true });
+        let now = serde_json::from_value(json!({ "state": "starting", "damage": damage })).unwrap();
+        poll.probes.answers.insert(StoreId(store), now);
+    }
+    let problems = find(&poll);
+    let says = |words: &str| problems.iter().any(|problem| problem.text.contains(words));
+    assert!(says("Store 2 is damaged: a lost tail. It stays shut") && says("recover --failed 2,3"), "{problems:?}");
+}
+
+#[test]
 fn keys_without_a_whole_replica_or_with_two_histories_are_named() {
     let mut poll = proven();
     for (store, regions) in [(1, vec![7, 9]), (2, vec![7, 9]), (3, vec![9])] {

@@ -18,6 +18,8 @@ use super::{World, Wrong};
 use crate::ledger::region::keeps_majority;
 use crate::node::Loss;
 
+const NAME: &str = "rebuilds";
+
 /// A store that has failed within this time may still count for a permit. It could as well fail a moment later.
 const UNNOTICED: Duration = Duration::from_secs(6);
 
@@ -84,7 +86,7 @@ fn follow(world: &mut World, at: usize, repair: &Repair) -> Result<(), Wrong> {
     let store = world.nodes[at].store;
     for old in &repair.replaced {
         if is_voter(world, StoreId(*old)) {
-            return Err(format!("rebuilds: the data of store {old} are deleted, and a region still counts on it"));
+            return Err(format!("{NAME}: the data of store {old} are deleted, and a region still counts on it"));
         }
         world.rebuilds.set_aside.entry(store).or_default().retain(|kept| kept != old);
     }
@@ -96,7 +98,7 @@ fn follow(world: &mut World, at: usize, repair: &Repair) -> Result<(), Wrong> {
     world.kill(at, false);
     world.nodes[at].loss = Some(Loss::Scrapped);
     // The new store has a new id, so a spare machine stands for it.
-    let spare = world.spares().next().ok_or("rebuilds: no machine is left for the new store")?;
+    let spare = world.spares().next().ok_or("scene: no machine is left for the new store")?;
     let mut set_aside = world.rebuilds.set_aside.remove(&store).unwrap_or_default();
     set_aside.push(store.0);
     world.rebuilds.set_aside.insert(world.nodes[spare].store, set_aside);
@@ -115,7 +117,7 @@ fn check_permit(world: &World, store: StoreId) -> Result<(), Wrong> {
     let Rebuilds { is_ordered, set_aside, damaged_at, reported, .. } = &world.rebuilds;
     let others = set_aside.iter().filter(|(server, _)| **server != store).flat_map(|(_, kept)| kept);
     if let Some(other) = others.copied().find(|other| is_voter(world, StoreId(*other))) {
-        return Err(format!("rebuilds: store {store} is set aside during the rebuild of store {other}"));
+        return Err(format!("{NAME}: store {store} is set aside during the rebuild of store {other}"));
     }
     let is_gone =
         |other| other == store || reported.get(&other).is_none_or(|(last, _)| world.now.since(*last) > UNNOTICED);
@@ -128,10 +130,10 @@ fn check_permit(world: &World, store: StoreId) -> Result<(), Wrong> {
     for (region, truth) in world.stores_watch.ledger().living_regions() {
         let members = &truth.replay().descriptor;
         if !keeps_majority(members, &is_gone) {
-            return Err(format!("rebuilds: the rebuild of store {store} takes the quorum of region {region}"));
+            return Err(format!("{NAME}: the rebuild of store {store} takes the quorum of region {region}"));
         }
         if !keeps_majority(members, &is_doubtful) {
-            return Err(format!("rebuilds: store {store} is set aside, and region {region} has no scrubbed quorum"));
+            return Err(format!("{NAME}: store {store} is set aside, and region {region} has no scrubbed quorum"));
         }
     }
     Ok(())

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use observe::Registry;
+use overview::answers::Damage;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
@@ -15,12 +16,19 @@ pub struct Starting {
     /// In seconds since the Unix epoch.
     started: u64,
     waits_for: Mutex<String>,
+    damage: Mutex<Option<Damage>>,
 }
 
 impl Starting {
     /// A process that runs with `config` since `started` (Unix seconds).
     pub fn new(registry: Registry, config: Value, started: u64) -> Arc<Self> {
-        Arc::new(Self { registry, config, started, waits_for: Mutex::new("the process begins".to_owned()) })
+        let waits_for = Mutex::new("the process begins".to_owned());
+        Arc::new(Self { registry, config, started, waits_for, damage: Mutex::default() })
+    }
+
+    /// Says which damage keeps the engines shut, or that none does any more. Without a quorum no coordinator tells it.
+    pub(crate) fn show_damage(&self, cause: Option<String>) {
+        *self.damage.lock() = cause.map(|cause| Damage { cause, is_lasting: true, is_shut: true, ..Damage::default() });
     }
 
     /// Says what the start waits for from here on.
@@ -35,12 +43,16 @@ impl StatusSource for Starting {
     }
 
     fn status(&self) -> Value {
-        json!({
+        let mut status = json!({
             "version": env!("CARGO_PKG_VERSION"),
             "state": "starting",
             "start_timestamp": self.started,
             "waits_for": *self.waits_for.lock(),
-        })
+        });
+        if let Some(damage) = &*self.damage.lock() {
+            status["damage"] = json!(damage);
+        }
+        status
     }
 
     fn obstacle(&self) -> Option<String> {

@@ -78,7 +78,7 @@ fn shown_garbage((garbage, stuck_for): (engine::BlobGarbage, Duration)) -> BlobG
 fn shown_damage(Soundness { damage, unreadable, cause, .. }: Soundness) -> Option<Damage> {
     let is_lasting = damage.is_some();
     let cause = damage.map(|damage| damage.cause).or(cause)?;
-    Some(Damage { cause, is_lasting, regions: unreadable.iter().map(|region| region.0).collect() })
+    Some(Damage { cause, is_lasting, is_shut: false, regions: unreadable.iter().map(|region| region.0).collect() })
 }
 
 fn shown_expiry(ExpiryStatus { state, lag, clock_offset_ms }: ExpiryStatus) -> Option<Expiry> {
