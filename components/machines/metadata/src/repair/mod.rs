@@ -61,6 +61,8 @@ struct Case {
     /// When this leadership first heard of the damage.
     since: Instant,
     heard: Instant,
+    /// When it was last told to rebuild, or else `since`.
+    told: Instant,
     step: Step,
 }
 
@@ -88,20 +90,24 @@ impl Repairs {
         if let Some(evidence) = proof.and_then(|proof| Evidence::of(proof, term, now)) {
             self.evidence.insert(store, evidence);
         }
-        let since = self.cases.remove(&store).map_or(now, |case| case.since);
+        let (since, told) = self.cases.remove(&store).map_or((now, now), |case| (case.since, case.told));
         if let Some(damage) = damage {
             let has_room = has_room(facts, stats);
-            let mut case = Case { damage: bounded(&damage), server, has_room, since, heard: now, step: Step::Drain };
+            let mut case =
+                Case { damage: bounded(&damage), server, has_room, since, heard: now, told, step: Step::Drain };
             case.step = self.next_step(facts, store, &case);
+            if case.step == Step::Rebuild {
+                case.told = now;
+            }
             changes.extend(case.step.change(&case.damage).map(|change| (store, change)));
             self.cases.insert(store, case);
         }
         for rebuild in meta.rebuilds.values() {
             let is_open = rebuild.successor.is_none();
-            let is_mended = is_open && rebuild.store == store && !self.is_damaged(store);
+            let is_idle = is_open && rebuild.store == store && (!self.is_damaged(store) || self.blocks_another(store));
             if is_open && rebuild.stage == RebuildStage::Permitted && set_aside.contains(&rebuild.store) {
                 changes.push((rebuild.store, RepairChange::Succeed(store)));
-            } else if is_mended || facts.is_over(rebuild) {
+            } else if is_idle || facts.is_over(rebuild) {
                 changes.push((rebuild.store, RepairChange::End));
             }
         }
@@ -119,6 +125,16 @@ impl Repairs {
 
     pub(crate) fn is_damaged(&self, store: StoreId) -> bool {
         self.cases.contains_key(&store)
+    }
+
+    /// Whether a store has not begun its rebuild, cannot begin it, and has the permit for which another one waits.
+    fn blocks_another(&self, store: StoreId) -> bool {
+        let is_stuck = |case: &Case| {
+            // A store that has begun sends no further heartbeat.
+            case.heard.since(case.told) > DISCONNECTED_AFTER
+                && matches!(case.step, Step::NeedsOrder(_) | Step::NoQuorum(_))
+        };
+        self.cases.get(&store).is_some_and(is_stuck) && self.cases.values().any(|case| case.step == Step::Behind(store))
     }
 
     /// The question to all stores, while a damaged store waits for their replies.

@@ -292,6 +292,20 @@ fn the_old_data_and_the_permit_go_last_and_a_second_rebuild_waits() {
 }
 
 #[test]
+fn a_permit_that_cannot_be_used_goes_to_the_ordered_store() {
+    let mut cluster = Cluster::new();
+    assert!(cluster.run(3));
+    cluster.sound = vec![1];
+    cluster.report(stats(2, 2, damage(), &[]));
+    cluster.order(2).unwrap();
+    let waits_for_store_3 = (0..30).map(|_| {
+        assert!(!cluster.run(1));
+        cluster.report(stats(2, 2, damage(), &[])).detail.contains("that of store 3")
+    });
+    assert_eq!(waits_for_store_3.filter(|waits| *waits).count(), 20);
+}
+
+#[test]
 fn the_data_of_a_banned_store_are_kept() {
     let mut cluster = Cluster::new();
     cluster.succeed();
