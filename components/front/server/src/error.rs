@@ -174,7 +174,7 @@ impl NodeError {
             Self::HostedAlready { .. } => ErrorCode("RY-SERVER-013"),
             Self::Removed { .. } => ErrorCode("RY-SERVER-014"),
             Self::Policy(_) => ErrorCode("RY-SERVER-015"),
-            Self::Copy { .. } => ErrorCode("RY-HOSTED-012"),
+            Self::Copy { .. } => HostedError::COPY,
             Self::Damaged(error) => error.code(),
             Self::Rebuilds => ErrorCode("RY-SERVER-016"),
         }
@@ -185,7 +185,7 @@ impl NodeError {
         match self {
             Self::Engine(error) => is_engine_damage(error),
             Self::Store(error) => is_store_damage(error),
-            Self::Hosted(HostedError::Store { code, .. }) => *code == ErrorCode("RY-ENGINE-004"),
+            Self::Hosted(HostedError::Store { is_corruption, .. }) => *is_corruption,
             _ => false,
         }
     }

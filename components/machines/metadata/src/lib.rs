@@ -22,7 +22,7 @@
 //! - **D14.** The first layout goes only to the disks for which it was made, by instance id, and never to a disk that
 //!   has confirmed its bootstrap.
 //! - **C11.** A leaving store is gone only when [`placement::Placement::is_empty`] says so.
-//! - **H5.** One server at a time has the permit to rebuild its store. It hears so only while no region needs the store.
+//! - **H5.** One server at a time has the permit to rebuild. It hears so only while no region needs its store.
 //! - **T18.** Safe points only advance. They pass no barrier, and every later timestamp lies above them.
 //! - **T21.** Only an open cluster changes its kind, by one write. Only a raw cluster has plain borders.
 //! - A pause, an eviction or a rule has a record only while it holds. Without them, and with the schedulers' settings

@@ -141,10 +141,15 @@ pub enum HostedError {
         code: ErrorCode,
         /// Its message.
         cause: String,
+        /// Whether an engine has found its data damaged.
+        is_corruption: bool,
     },
 }
 
 impl HostedError {
+    /// The code of [`Copy`](Self::Copy).
+    pub const COPY: ErrorCode = ErrorCode("RY-HOSTED-012");
+
     /// The error's stable code.
     pub const fn code(&self) -> ErrorCode {
         match self {
@@ -159,7 +164,7 @@ impl HostedError {
             Self::TwoClusters { .. } => ErrorCode("RY-HOSTED-009"),
             Self::OtherKinds { .. } => ErrorCode("RY-HOSTED-010"),
             Self::OtherClock { .. } => ErrorCode("RY-HOSTED-011"),
-            Self::Copy { .. } => ErrorCode("RY-HOSTED-012"),
+            Self::Copy { .. } => Self::COPY,
             Self::Config(error) => error.code(),
             Self::Store { code, .. } => *code,
         }
@@ -173,6 +178,7 @@ impl HostedError {
 
 impl From<StoreError> for HostedError {
     fn from(error: StoreError) -> Self {
-        Self::Store { code: error.code(), cause: error.to_string() }
+        let is_corruption = matches!(error.of_engine(), Some(engine::EngineError::Corruption { .. }));
+        Self::Store { code: error.code(), cause: error.to_string(), is_corruption }
     }
 }

@@ -1,7 +1,7 @@
 //! The folder `damaged`, in which a rebuild keeps the old store until the cluster has replaced it (H5).
 //!
-//! The folder `damaged/moving` is the decision to rebuild. A start that finds it opens no engine, and repeats all steps:
-//! [`gather`], the intent of the new store, [`finish`].
+//! The folder `damaged/moving` is the decision to rebuild. A start that finds it opens no engine, and repeats all
+//! steps: [`gather`], the intent of the new store, [`finish`].
 
 use std::fs::{self, File};
 use std::io;

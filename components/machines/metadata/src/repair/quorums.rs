@@ -66,7 +66,7 @@ impl Repairs {
     }
 
     /// Checks that each region has lately proved a quorum of whole replicas without this store, in both halves of a
-    /// joint configuration. After an order the other damaged stores count too, but not as leaders: those send the copies.
+    /// joint configuration. After an order other damaged stores count too, but not as leaders, which send the copies.
     pub(super) fn check_quorums(
         &self,
         facts: Facts<'_>,
