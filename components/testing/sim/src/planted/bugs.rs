@@ -101,7 +101,7 @@ bugs! {
         &[("opening", "checksum mismatch")];
     a_damaged_file_that_is_deleted: "damaged-file-deleted", "H2", Calm in a_damaged_table_keeps_its_keys,
         "A store deletes a damaged file, with all keys that it has held.",
-        &[("replay", ""), ("fences", ""), ("ledger", "")];
+        &[("replay", "it lacks")];
     a_wiped_store_that_votes: "wiped-store-votes", "D14", Disk,
         "A store listens to one whose disk was wiped and which goes by its old id.",
         &[("peers", "it has met instance")];

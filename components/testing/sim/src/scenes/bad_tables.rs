@@ -111,12 +111,13 @@ pub(super) fn all_replicas_are_damaged(stage: &mut StagedCluster<'_>) -> Played 
     require(later == term, "the leadership must not go round", later)
 }
 
-/// The table can be read again after the store has judged it. The checkers then miss none of its keys.
+/// The table can be read again after the store has judged it. The store must still have its keys.
 pub(super) fn a_damaged_table_keeps_its_keys(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_with_bad_tables(&[0], TableFault::Corruption)?;
     stage.require_values(&KEYS)?;
     stage.pass(CONFIRMATION)?;
     stage.simulation.world.nodes[0].disk.set_bad_table(None);
+    stage.lead("b", 0)?;
     stage.require_values(&KEYS)
 }
 
