@@ -25,7 +25,8 @@ use std::time::Duration;
 
 use crate::client_go::program::Program;
 use crate::support::settings::{
-    first_release, later_release, minutes, release_with_etcd_port, released, seed, seeds_for, short_or_long,
+    first_release, later_release, minutes, release_with_bench, release_with_etcd_port, released, seed, seeds_for,
+    short_or_long,
 };
 use crate::support::{ClusterShape, run_within};
 
@@ -123,6 +124,13 @@ fn a_released_version_is_upgraded_under_etcd_clients() {
     let Some(released) = release_with_etcd_port() else { return };
     let Some(client) = Program::build_and_test("./etcd", "client_go_etcd") else { return };
     run_within(BOUND, upgrade_hosted::etcd(seed(), &released, &client));
+}
+
+#[test]
+#[ignore = "make upgrade runs it"]
+fn a_released_version_is_upgraded_under_its_own_clients() {
+    let Some(released) = release_with_bench() else { return };
+    run_within(BOUND, upgrade_hosted::released_clients(&released));
 }
 
 /// A cluster that reports, compacts its logs, flushes and compares its replicas all the time.

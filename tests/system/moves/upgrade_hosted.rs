@@ -3,9 +3,11 @@
 //! store by store. A raw cluster turns TTL on in the same way.
 
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use raftyard::{Database, Table, Transaction, TxnError};
+use types::KeyRange;
 use types::seed::Rng;
 
 use super::ending::{Clients, check_logs};
@@ -197,6 +199,40 @@ pub async fn watched(released: &Path, program: &Program) {
     })
     .await;
     watcher.unwrap().finish(&client).await;
+    check_logs(&cluster);
+}
+
+/// The release's own clients work through each step, and after the end of the upgrade. One watch outlasts all servers.
+pub async fn released_clients(released: &Path) {
+    let mut cluster = start(ClusterShape::default().transactional(), released).await;
+    let client = client::layer::transactions(cluster.pd().await);
+    let mut watcher = Watcher::start_as(released, "released", &cluster.endpoints());
+    watcher.catch_up(&client).await;
+    for step in 0..=cluster.stores.len() {
+        let mut bench = Command::new(released);
+        bench.args(["bench", "batch", "mixed", "--clients", "2", "--keys", "100", "--seconds", "3", "--timeout", "60"]);
+        bench.args(["--pd", &cluster.endpoints().join(",")]);
+        let bench = tokio::task::spawn_blocking(move || bench.output().unwrap());
+        until("the load has begun", async || {
+            let now = client.timestamp().await.map_err(|error| error.to_string())?;
+            match client.snapshot(now).scan(KeyRange::all(), 1).await {
+                Ok(pairs) if !pairs.is_empty() || bench.is_finished() => Ok(()),
+                other => Err(format!("{other:?}")),
+            }
+        })
+        .await;
+        match cluster.stores.get_mut(step) {
+            Some(store) => replace(store, &this_version()).await,
+            None => println!("{}", cluster.ctl(&["upgrade", "finish"]).unwrap()),
+        }
+        // A request that fails makes the command fail.
+        let output = bench.await.unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        println!("step {step}:\n{}", String::from_utf8_lossy(&output.stdout));
+        cluster.leaders_known().await;
+        watcher.catch_up(&client).await;
+    }
+    watcher.finish(&client).await;
     check_logs(&cluster);
 }
 

@@ -62,6 +62,13 @@ pub fn release_with_etcd_port() -> Option<PathBuf> {
     release_if(|program| !is_first_version(program) && !is_of_version(program, "0.2"), "version 0.3 or newer")
 }
 
+/// The released program, if it is newer than version 0.3.
+pub fn release_with_bench() -> Option<PathBuf> {
+    let fits =
+        |program: &Path| !is_first_version(program) && !["0.2", "0.3"].iter().any(|old| is_of_version(program, old));
+    release_if(fits, "version 0.4 or newer")
+}
+
 fn release_if(fits: fn(&Path) -> bool, wanted: &str) -> Option<PathBuf> {
     let program = released()?;
     if !fits(&program) {

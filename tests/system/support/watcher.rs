@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
@@ -21,6 +22,7 @@ const UNREACHABLE: i32 = 3;
 /// A watcher of all keys, with a cursor file and a hold. Dropping it ends its process.
 pub struct Watcher {
     name: &'static str,
+    program: PathBuf,
     endpoints: String,
     dir: TempDir,
     run: Option<Run>,
@@ -53,16 +55,22 @@ struct Copy {
 impl Watcher {
     /// Starts with a snapshot. `name` is that of its hold.
     pub fn start(name: &'static str, endpoints: &[String]) -> Self {
-        let dir = TempDir::new().unwrap();
+        Self::start_as(&this_version(), name, endpoints)
+    }
+
+    /// The same with the `ctl` of another version.
+    pub fn start_as(program: &Path, name: &'static str, endpoints: &[String]) -> Self {
+        let (program, dir) = (program.to_owned(), TempDir::new().unwrap());
         let endpoints = endpoints.join(",");
-        let mut watcher = Self { name, endpoints, dir, run: None, copy: Copy::default(), kills: 0, comparisons: 0 };
+        let mut watcher =
+            Self { name, program, endpoints, dir, run: None, copy: Copy::default(), kills: 0, comparisons: 0 };
         watcher.spawn();
         watcher
     }
 
     fn spawn(&mut self) {
         let [output, errors, cursor] = ["output", "errors", "cursor"].map(|name| self.dir.path().join(name));
-        let mut command = Command::new(this_version());
+        let mut command = Command::new(&self.program);
         command.args(["ctl", "--pd", &self.endpoints, "--hex", "watch", "--snapshot", "--marks", "--previous"]);
         command.args(["--hold", self.name, "--cursor-file"]).arg(cursor).stdin(Stdio::null());
         let child =
