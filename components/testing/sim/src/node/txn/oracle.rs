@@ -81,8 +81,8 @@ pub(crate) struct OwnOracle {
 }
 
 impl OwnOracle {
-    /// The physical part at the start of a run. Far from zero, which stands for "none".
-    const FIRST_MS: u64 = 1 << 40;
+    /// The physical part at the start of a run. An etcd front serves only after the year 2020.
+    const FIRST_MS: u64 = 1_700_000_000_000;
 
     /// `None` for a question about regions.
     pub(crate) fn answer(&mut self, question: &Question, now: Instant) -> Option<TxnReply> {
