@@ -253,6 +253,10 @@ pub async fn etcd(seed: u64, released: &Path, client: &Program) {
             let finished = cluster.ctl(&["upgrade", "finish"]);
             // A coordinator of a release with levels finds nothing to do.
             assert!(finished.is_err() || released_level > 0, "a store runs the release: {finished:?}");
+            if raises_level && cluster.stores[0].program == new {
+                cluster.lead_coordinator(0).await;
+                cluster.ctl(&["upgrade", "finish"]).expect_err("a new coordinator must wait for the released stores");
+            }
             assert_eq!(level(&cluster).await, released_level);
             replace(&mut cluster.stores[store], program).await;
             // Together longer than a front avoids commands after an old leader's refusal.

@@ -1,14 +1,13 @@
 //! A caller may drop a future at any point, or stop polling it. Neither stops other callers for long (T38).
 
-use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use futures::future::{LocalBoxFuture, join, join_all};
 use futures::{FutureExt, StreamExt};
 use layer::{Executor, unless};
 use mvcc::Request;
+use testkit::park::ends_within;
 use types::{ClusterId, ErrorKind, KeyRange};
 
 use super::leases::{MOMENT, outage, process};
@@ -23,15 +22,6 @@ pub fn database(world: &World) -> Database {
     Database::new(Some(Arc::new(parts)), Arc::new(()))
 }
 
-/// Polls a future at most so often. Says whether it has ended.
-fn poll(world: &mut World, future: &mut LocalBoxFuture<'_, ()>, mut polls: usize) -> bool {
-    world.run(poll_fn(|context| {
-        let has_ended = future.poll_unpin(context).is_ready();
-        polls -= 1;
-        if has_ended || polls == 0 { Poll::Ready(has_ended) } else { Poll::Pending }
-    }))
-}
-
 /// Stops the first future after each number of polls. The second one must then end within the bound.
 fn stop_everywhere(bound: Duration, calls: impl for<'a> Fn(&mut World, &'a Database) -> [LocalBoxFuture<'a, ()>; 2]) {
     for polls in (1..60).chain((60..120).step_by(7)) {
@@ -39,7 +29,7 @@ fn stop_everywhere(bound: Duration, calls: impl for<'a> Fn(&mut World, &'a Datab
             let mut world = World::new(&["m", "z"]);
             let db = database(&world);
             let [mut stopped, other] = calls(&mut world, &db);
-            if poll(&mut world, &mut stopped, polls) {
+            if world.run(ends_within(polls, stopped.as_mut())) {
                 return assert!(polls > 3);
             }
             let _parked = (!is_dropped).then_some(stopped);
@@ -103,7 +93,7 @@ fn a_worker_that_is_always_polled_late_gets_its_job() {
     let mut take = queue.take(async |_, _, _| Ok(())).map(Result::unwrap).boxed_local();
     let mut ends = (0..20).map(|_| {
         world.pass(SECOND * 2 / 3);
-        poll(&mut world, &mut take, 1)
+        world.run(ends_within(1, take.as_mut()))
     });
     assert!(ends.any(|has_ended| has_ended));
 }

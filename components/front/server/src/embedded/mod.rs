@@ -23,7 +23,7 @@ use types::StoreId;
 pub use self::config::ServerConfig;
 use crate::config::Config;
 use crate::error::NodeError;
-use crate::process::StoreNode;
+use crate::process::{OnDamage, StoreNode};
 
 /// A whole server inside the program. `raftyard ctl`, the status page, alerts, the etcd port and other processes'
 /// clients work with it. `raftyard server` can join its cluster, or take its directory over.
@@ -151,12 +151,19 @@ fn run(
 ) {
     let on_wait =
         || warn!(logger, "the server finds no cluster: start its seeds, or run `raftyard ctl init` for a new one");
-    let node =
-        match StoreNode::start_unless(config, &Registry::new(), logger, &on_wait, &|_, resolver| resolver, &mut stop) {
-            Ok(Some(node)) => node,
-            Ok(None) => return,
-            Err(error) => return drop(started.send(Err(failed(error)))),
-        };
+    let node = match StoreNode::start_unless(
+        config,
+        OnDamage::Report,
+        &Registry::new(),
+        logger,
+        &on_wait,
+        &|_, resolver| resolver,
+        &mut stop,
+    ) {
+        Ok(Some(node)) => node,
+        Ok(None) => return,
+        Err(error) => return drop(started.send(Err(failed(error)))),
+    };
     let mut failure = node.failures();
     // After an error the caller drops the sender of `stop`, which ends the node.
     let _ = started.send(describe(&node, config, logger));

@@ -129,23 +129,12 @@ impl StoreNode {
         through: &Through<'_>,
     ) -> Result<Self, NodeError> {
         let node =
-            Self::launch_unless(config, on_damage, registry, logger, on_wait, through, std::future::pending::<()>())?;
+            Self::start_unless(config, on_damage, registry, logger, on_wait, through, std::future::pending::<()>())?;
         Ok(node.expect("nothing ends this start"))
     }
 
     /// Starts a store as [`start`](Self::start) does. Gives up with `None` when `end` comes first.
     pub(crate) fn start_unless(
-        config: &Config,
-        registry: &Registry,
-        logger: &Logger,
-        on_wait: &dyn Fn(),
-        through: &Through<'_>,
-        end: impl Future,
-    ) -> Result<Option<Self>, NodeError> {
-        Self::launch_unless(config, OnDamage::Report, registry, logger, on_wait, through, end)
-    }
-
-    fn launch_unless(
         config: &Config,
         on_damage: OnDamage,
         registry: &Registry,

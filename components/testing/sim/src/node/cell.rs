@@ -95,6 +95,8 @@ struct Inner {
     pace: DiskPace,
     /// A fault of the disk was prepared in this life: errors of the engines are explained.
     has_faults: bool,
+    /// Whether a scene has damaged a table that a compaction may meet.
+    has_damage: bool,
     /// The disk has gone back, so the store may stop for that.
     has_gone_back: bool,
 }
@@ -127,6 +129,7 @@ impl Cell {
             dice,
             pace: DiskPace::USUAL,
             has_faults: false,
+            has_damage: false,
             has_gone_back: false,
         };
         let clock = NodeClock::default();
@@ -238,21 +241,27 @@ impl Cell {
         self.inner.lock().has_gone_back = true;
     }
 
-    /// Whether a store is right to say that its disk has gone back.
-    pub(crate) fn is_rollback(&self, error: &StoreError) -> bool {
-        self.inner.lock().is_rollback(error)
+    /// From now on, until [`calm_disk`](Self::calm_disk), a stop for a damaged file is no surprise.
+    pub(crate) fn expect_damage(&self) {
+        self.inner.lock().has_damage = true;
+    }
+
+    /// Whether a store is right to say that its disk has gone back, or that a file is damaged.
+    pub(crate) fn is_planned(&self, error: &StoreError) -> bool {
+        self.inner.lock().is_planned(error)
     }
 
     pub(crate) fn calm_disk(&self) {
         let mut inner = self.inner.lock();
-        inner.has_faults = false;
+        (inner.has_faults, inner.has_damage) = (false, false);
         inner.pace = DiskPace::USUAL;
     }
 }
 
 impl Inner {
-    fn is_rollback(&self, error: &StoreError) -> bool {
+    fn is_planned(&self, error: &StoreError) -> bool {
         self.has_gone_back && matches!(error, StoreError::WentBack { .. })
+            || self.has_damage && error.of_engine().is_some_and(EngineError::is_damaged_file)
     }
 
     fn draw_sync(&mut self) -> Duration {
@@ -483,7 +492,7 @@ impl StoreObserver for Life {
     fn store_failed(&self, error: &StoreError) {
         let Some(mut inner) = self.alive() else { return };
         let is_banned = matches!(error, StoreError::Banned { .. });
-        let is_explained = inner.has_faults && is_disk_trouble(error) || inner.is_rollback(error);
+        let is_explained = inner.has_faults && is_disk_trouble(error) || inner.is_planned(error);
         let failed = Failed { error: error.to_string(), is_explained, is_banned };
         self.cell.recorder.tell(self.cell.number, "failed", failed.error.clone());
         let event = Event::Failed { error: failed.error.clone(), expected: is_explained || is_banned };
@@ -496,6 +505,5 @@ impl StoreObserver for Life {
 pub(crate) fn is_disk_trouble(error: &StoreError) -> bool {
     error.of_engine().is_some_and(|engine| {
         matches!(engine, EngineError::Io { .. } | EngineError::DiskFull { .. } | EngineError::Poisoned { .. })
-            || engine.is_damaged_file()
     })
 }

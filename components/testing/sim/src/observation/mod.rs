@@ -27,7 +27,7 @@ use types::{
 use self::txn::TxnEvent;
 
 /// The time of day at which every simulation begins: 2024-01-01 UTC.
-const EPOCH_MS: u64 = 1_704_067_200_000;
+pub(crate) const EPOCH_MS: u64 = 1_704_067_200_000;
 
 /// Something that happened, and when.
 #[derive(Clone, Debug)]

@@ -98,7 +98,7 @@ pub(super) fn refused(world: &mut World, at: usize, error: &StoreError) -> Resul
         return Ok(());
     }
     node.tasks = None;
-    let damaged = node.loss == Some(Loss::Damaged) || node.cell.is_rollback(error);
+    let damaged = node.loss == Some(Loss::Damaged) || node.cell.is_planned(error);
     let troubled = node.cell.has_faults() && is_disk_trouble(error);
     let expected = damaged || troubled;
     let words = error.to_string();

@@ -162,7 +162,7 @@ pub(super) fn the_scrub_finds_a_cold_table(stage: &mut StagedCluster<'_>) -> Pla
 /// A compaction is the first to read the table. The store stops once.
 pub(super) fn a_compaction_meets_damage(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_with_bad_tables(&[2], TableFault::Corruption)?;
-    stage.simulation.world.nodes[2].cell.expect_faults();
+    stage.simulation.world.nodes[2].cell.expect_damage();
     stage.compact(2)?;
     stage.await_record(2)?;
     stage.until("the store runs again", |simulation| simulation.world.nodes[2].running().is_some())?;

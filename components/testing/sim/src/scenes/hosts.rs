@@ -9,6 +9,7 @@ use super::stage::{MOMENT, Played, StagedCluster};
 use crate::faults::{hosted, losses};
 use crate::oversight::system;
 use crate::phases::founding;
+use crate::process::starting;
 
 /// How many spare stores there are.
 pub(super) const SPARES: usize = 3;
@@ -70,6 +71,11 @@ impl StagedCluster<'_> {
     pub(super) fn turn_off(&mut self, node: usize) {
         self.simulation.world.kill(node, true);
         self.simulation.world.nodes[node].is_away = true;
+    }
+
+    pub(super) fn turn_on(&mut self, node: usize) -> Played {
+        self.simulation.world.nodes[node].is_away = false;
+        starting::start(&mut self.simulation.world, node)
     }
 
     /// Asks one node once for a timestamp.

@@ -9,7 +9,6 @@ use mvcc::key;
 use types::{KeyRange, PeerRole, StoreId};
 
 use super::stage::{MOMENT, Played, StagedCluster, require};
-use crate::process::starting;
 use crate::simulation::Simulation;
 use crate::world::{World, rebuilds};
 
@@ -76,11 +75,6 @@ impl StagedCluster<'_> {
         let damage = Damage { kind: DamageKind::Unreadable, cause: "a checksum".to_owned() };
         rebuilds::mark(&mut self.simulation.world, node, &damage);
         self.restart(node)
-    }
-
-    fn turn_on(&mut self, node: usize) -> Played {
-        self.simulation.world.nodes[node].is_away = false;
-        starting::start(&mut self.simulation.world, node)
     }
 
     fn await_world(&mut self, what: &str, is_so: impl Fn(&World) -> bool) -> Played {

@@ -16,7 +16,6 @@ use super::stage::{MOMENT, Played, StagedCluster, require};
 use crate::call::{Call, CallId, Reply};
 use crate::clients::{self, FIRST_PROBE};
 use crate::faults::rollbacks::roll_back;
-use crate::process::starting;
 
 const FAMILY: ColumnFamily = ColumnFamily::Default;
 
@@ -34,10 +33,10 @@ pub(super) fn a_leader_dies_after_a_lost_tail(stage: &mut StagedCluster<'_>) -> 
     roll_back(&mut stage.simulation.world, 2, earlier);
     stage.turn_off(0);
     stage.let_all_pass();
-    stage.power_on(2)?;
+    stage.turn_on(2)?;
     stage.pass(LONG)?;
     stage.is_out(2, "has heard")?;
-    stage.power_on(0)?;
+    stage.turn_on(0)?;
     stage.heals("a", "acknowledged")
 }
 
@@ -54,13 +53,13 @@ pub(super) fn one_region_shows_a_lost_tail(stage: &mut StagedCluster<'_>) -> Pla
     roll_back(&mut stage.simulation.world, 2, earlier);
     let second = stage.region("x")?;
     stage.sift(move |message| message.region != second || message.to.store_id == store(0));
-    stage.power_on(2)?;
+    stage.turn_on(2)?;
     stage.pass(Duration::from_secs(3))?;
     stage.turn_off(0);
     stage.let_all_pass();
     stage.pass(LONG)?;
     stage.is_out(2, "has acknowledged entry")?;
-    stage.power_on(0)?;
+    stage.turn_on(0)?;
     stage.heals("x", "acknowledged")
 }
 
@@ -73,11 +72,11 @@ pub(super) fn an_old_volume_is_restored(stage: &mut StagedCluster<'_>) -> Played
     stage.write_at_leader("a", "acknowledged")?;
     stage.pass(LONG)?;
     roll_back(&mut stage.simulation.world, 2, earlier);
-    stage.power_on(2)?;
+    stage.turn_on(2)?;
     stage.pass(LONG)?;
     stage.is_out(2, "has heard")?;
     (0..stage.simulation.world.home()).filter(|node| *node != 2).try_for_each(|node| stage.restart(node))?;
-    stage.power_on(2)?;
+    stage.turn_on(2)?;
     stage.pass(LONG)?;
     stage.is_out(2, "has heard")?;
     stage.heals("a", "acknowledged")
@@ -94,12 +93,12 @@ pub(super) fn all_volumes_return_from_different_moments(stage: &mut StagedCluste
     for (node, disk) in older.into_iter().chain([newest]).enumerate() {
         roll_back(&mut stage.simulation.world, node, disk);
     }
-    stage.power_on(0)?;
-    stage.power_on(1)?;
+    stage.turn_on(0)?;
+    stage.turn_on(1)?;
     // The new log stays shorter than the third store's, and this entry is too large for a probe.
     stage.write_at_leader("a", vec![0; 8 << 10])?;
     stage.pass(LONG)?;
-    stage.power_on(2)?;
+    stage.turn_on(2)?;
     stage.pass(LONG)?;
     let at_once = stage.diverged_regions(2);
     (0..2 * WRITES).try_for_each(|_| stage.write_at_leader("a", "new"))?;
@@ -127,11 +126,6 @@ impl StagedCluster<'_> {
     fn copy_disk(&mut self, node: usize) -> Played<MemDisk> {
         self.pass(Duration::from_secs(1))?;
         Ok(self.simulation.world.nodes[node].disk.duplicate())
-    }
-
-    fn power_on(&mut self, node: usize) -> Played {
-        self.simulation.world.nodes[node].is_away = false;
-        starting::start(&mut self.simulation.world, node)
     }
 
     /// A node must be down, and its disk marked with this proof.

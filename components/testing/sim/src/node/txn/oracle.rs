@@ -11,7 +11,7 @@ use types::{Instant, RequestError, SafePoints, Timestamp};
 
 use super::message::{Question, TxnReply, WayBack};
 use crate::node::coordinator_node::route;
-use crate::observation::Given;
+use crate::observation::{EPOCH_MS, Given};
 
 pub(crate) const NO_REGION: RequestError = RequestError::ServerIsBusy { reason: "no region is known to hold the key" };
 
@@ -81,15 +81,12 @@ pub(crate) struct OwnOracle {
 }
 
 impl OwnOracle {
-    /// The physical part at the start of a run. An etcd front serves only after the year 2020.
-    const FIRST_MS: u64 = 1_700_000_000_000;
-
     /// `None` for a question about regions.
     pub(crate) fn answer(&mut self, question: &Question, now: Instant) -> Option<TxnReply> {
         Some(match question {
             Question::Locate { .. } => return None,
             Question::Timestamps(count) => {
-                let present = Timestamp::from_parts(Self::FIRST_MS, 0).plus(now.since(Instant::ORIGIN));
+                let present = Timestamp::from_parts(EPOCH_MS, 0).plus(now.since(Instant::ORIGIN));
                 self.last = Timestamp(self.last.max(present).0 + u64::from(*count));
                 TxnReply::Timestamp(self.last)
             }
