@@ -20,7 +20,7 @@ use crate::commands::signals::Signals;
 use crate::commands::tls::{Holder, TlsArgs};
 use crate::ctl::args::CtlCommand;
 use crate::ctl::output::{Output, left, printable, right, table};
-use crate::ctl::{self, AdminClient, CtlArgs, CtlError};
+use crate::ctl::{self, CtlArgs, CtlError};
 use crate::progress;
 
 const FAILED: ErrorCode = ErrorCode("RY-CLI-030");
@@ -91,10 +91,10 @@ async fn cluster(args: &BenchArgs) -> Result<Target, CtlError> {
     let security = args.security.open()?;
     let plain = CtlArgs::new(String::new(), CtlCommand::Health);
     let mut tool = CtlArgs { pd: args.pd.clone(), security: args.security.clone(), timeout: args.timeout, ..plain };
-    ctl::choose_default(&mut tool, &security).await;
+    let admin = ctl::choose_cluster(&mut tool, &security).await?;
     let timeout = tool.timeout();
     let pd = ctl::data::connect(&tool, timeout).await?;
-    match AdminClient::new(tool.pd.clone(), timeout).secured(security.clone()).kind().await? {
+    match admin.kind().await? {
         ClusterKind::Open => Err(CtlError::Usage(ctl::kind::STILL_OPEN.to_owned())),
         ClusterKind::Raw => {
             // A repeated write would hide an attempt that can take effect after the keys are deleted.

@@ -237,7 +237,7 @@ impl CtlError {
             Self::Problems => STATUS_PROBLEMS,
             Self::Io(_) => STATUS_FAILED,
             Self::Client(error) => match error {
-                ClientError::Pd(PdError::NoEndpoints | PdError::BadEndpoint(_)) => STATUS_USAGE,
+                ClientError::Pd(PdError::NoEndpoints | PdError::BadEndpoint(_) | PdError::Mixed(_)) => STATUS_USAGE,
                 ClientError::TimedOut { .. }
                 | ClientError::Undetermined { .. }
                 | ClientError::Pd(PdError::Unreachable { .. } | PdError::NoPd(_)) => STATUS_UNREACHABLE,

@@ -89,8 +89,7 @@ pub fn run(args: &CtlArgs) -> Result<(), CtlError> {
 /// [`CtlError`].
 pub async fn run_async(mut args: CtlArgs) -> Result<(), CtlError> {
     let security = args.security.open()?;
-    choose_default(&mut args, &security).await;
-    let cluster = AdminClient::new(args.pd.clone(), args.timeout()).secured(security);
+    let cluster = choose_cluster(&mut args, &security).await?;
     let outcome = tokio::select! {
         outcome = execute(&args, &cluster) => outcome,
         never = outage::tell(&args, &cluster) => match never {},
@@ -99,6 +98,14 @@ pub async fn run_async(mut args: CtlArgs) -> Result<(), CtlError> {
         Err(error) => Err(explained(&args, &cluster, error).await),
         done => done,
     }
+}
+
+/// Narrows the addresses to those of one cluster.
+pub(crate) async fn choose_cluster(args: &mut CtlArgs, security: &net::Security) -> Result<AdminClient, PdError> {
+    choose_default(args, security).await;
+    let cluster = AdminClient::new(args.pd.clone(), args.timeout()).secured(security.clone()).of_seeds().await?;
+    args.pd = cluster.addresses().to_vec();
+    Ok(cluster)
 }
 
 /// Narrows the default addresses to those of one cluster.

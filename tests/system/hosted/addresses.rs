@@ -78,6 +78,17 @@ fn a_server_of_another_cluster_is_not_taken_for_the_store_with_its_id() {
         let refusal = watch.next().await.unwrap_err();
         assert!(refusal.is_retryable() && refusal.to_string().contains("another cluster"), "{refusal}");
 
+        // The foreign address is the first seed of a new client.
+        let mut seeds = cluster.endpoints();
+        seeds.sort_by_key(|seed| *seed != foreign.address);
+        assert_eq!(connect(&seeds).await.unwrap().get("a").await.unwrap().unwrap(), "ours");
+        assert!(cluster.start_ctl(&seeds, &["get", "a"]).end().1.contains("ours"));
+        assert!(!cluster.start_ctl(&seeds, &["health"]).end().0.success());
+        let refusal = connect(&seeds[..2]).await.map(drop).unwrap_err().to_string();
+        assert!(refusal.contains("several clusters"), "{refusal}");
+        let (status, said) = cluster.start_ctl(&seeds[..2], &["put", "a", "1"]).end();
+        assert!(status.code() == Some(2) && said.contains("RY-PD-009"), "{said}");
+
         let ours = [cluster.stores[(lost + 1) % 3].address.clone()];
         let fails = |words: &[&str]| {
             let (status, said) = cluster.start_ctl(&ours, words).end();

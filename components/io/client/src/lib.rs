@@ -19,6 +19,7 @@
 //! - A region error guarantees that the request had no effect. Only then does the client send the request again.
 //! - A future or a stream that is no longer polled delays no other call: see `tasks`.
 //! - An address is no identity. A request names its cluster and its store, and another receiver refuses it.
+//!   [`seeds`] chooses the cluster of a new client.
 //!
 //! A store must never need this crate to serve raw reads and writes, because it must serve without a coordinator.
 //!
@@ -33,6 +34,7 @@ pub mod http;
 pub mod layer;
 pub mod pd;
 pub mod raw;
+pub mod seeds;
 pub mod survey;
 
 mod tasks;

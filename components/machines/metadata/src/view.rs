@@ -150,7 +150,7 @@ impl<'a> View<'a> {
         store.record.is_leaving().then(|| self.placement().drain(self.at.now, store.record.description.id))
     }
 
-    /// How the repair of a damaged store stands, or that a rebuild has lately made the store (H5).
+    /// How the repair of a damaged store stands, or how it has lately ended (H5).
     pub fn repair(&self, store: StoreId) -> Option<RepairStatus> {
         let Leader { meta, placement, repairs, .. } = self.leader;
         repairs.status(Facts { at: self.at, meta, placement, is_hosted: self.is_hosted() }, store)

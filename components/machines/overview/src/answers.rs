@@ -64,7 +64,8 @@ pub struct Repair {
     pub kind: String,
     /// The proof of the damage.
     pub cause: String,
-    /// `draining`, `scrubbing`, `rebuilding`, `waiting` or `needs-operator`. For a day, the new store has `rebuilt`.
+    /// `draining`, `scrubbing`, `rebuilding`, `waiting` or `needs-operator`. For a day, the new store has `rebuilt`,
+    /// or the removed one `drained`.
     pub state: String,
     /// One sentence about the store, with the next step.
     pub detail: String,

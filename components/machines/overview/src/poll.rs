@@ -42,6 +42,8 @@ pub struct Poll {
     pub settings: Settings,
     /// The schedulers and the rules.
     pub balance: Balance,
+    /// The stores that have lately left because of damage.
+    pub drained: Vec<Store>,
     /// The stores of the cluster.
     pub stores: Vec<Store>,
     /// What the stores say themselves.

@@ -157,7 +157,8 @@ impl Joiner<'_> {
         // A member with the same seeds that has met this store names its leader, which may be none of this store's
         // seeds.
         let leader = self.hosted.leader();
-        let mut config = self.config.clone();
+        // `choose` has a stricter rule for the seeds than clients have.
+        let mut config = PdConfig { trusts_first: true, ..self.config.clone() };
         config.endpoints.splice(..0, leader.iter().map(|leader| leader.address.clone()));
         let search = async {
             match PdClient::connect(config, self.logger.clone()).await {

@@ -16,6 +16,7 @@ use types::{RegionId, StoreId};
 
 use super::error::{AskError, Whom};
 use crate::http::{HttpError, Method, Receiver, request_for};
+use crate::seeds::{self, Chosen, MixedSeeds};
 
 /// Where the coordinator has its paths for people.
 const PD_PREFIX: &str = "/pd/api/v1";
@@ -47,7 +48,7 @@ pub struct AdminClient {
     pub(super) security: Security,
     /// From the first answer about the kind. All clones share it.
     pub(super) is_limited: Arc<OnceLock<bool>>,
-    /// The cluster that the first address has named, if its stores host the coordinator. All clones share it.
+    /// The cluster that the seeds have chosen, or that the first address has named. All clones share it.
     pub(super) first_cluster: Arc<OnceLock<u64>>,
 }
 
@@ -61,6 +62,20 @@ impl AdminClient {
     #[must_use]
     pub fn secured(self, security: Security) -> Self {
         Self { security, is_limited: Arc::default(), ..self }
+    }
+
+    /// The same, for the cluster that its addresses mean: see [`seeds`]. Without this the first address is trusted.
+    ///
+    /// # Errors
+    /// When they belong to several clusters.
+    pub async fn of_seeds(self) -> Result<Self, MixedSeeds> {
+        let Chosen { cluster, addresses } = seeds::choose(&self.pd, &self.security).await?;
+        Ok(Self { pd: addresses, first_cluster: Arc::new(cluster.map(OnceLock::from).unwrap_or_default()), ..self })
+    }
+
+    /// The coordinator's addresses, in the order in which they are asked.
+    pub fn addresses(&self) -> &[String] {
+        &self.pd
     }
 
     /// The same with another timeout.
@@ -178,6 +193,12 @@ impl AdminClient {
         let Stores { mut stores, .. } = read(Whom::Pd, self.pd(Method::Get, "/stores", None).await?)?;
         self.add_cluster_id(&mut stores).await?;
         Ok(stores)
+    }
+
+    /// The stores that have lately left because of damage.
+    pub(super) async fn drained_stores(&self) -> Result<Vec<Store>, AskError> {
+        let Stores { stores, .. } = read(Whom::Pd, self.pd(Method::Get, "/stores?state=2", None).await?)?;
+        Ok(stores.into_iter().filter(|store| store.repair.is_some()).collect())
     }
 
     /// pd-server and earlier releases list stores without the id of their cluster.

@@ -128,8 +128,9 @@ impl Poller {
             *known = (self.address_cache)();
         }
         let mut poll = Poll::default();
-        let (stores, regions, operators, settings, balance, coordinator, hosting, gc, upgrade, ()) = tokio::join!(
+        let (stores, drained, regions, operators, settings, balance, coordinator, hosting, gc, upgrade, ()) = tokio::join!(
             self.cluster.stores(),
+            self.cluster.drained_stores(),
             self.regions_of_pd(),
             self.operators(),
             self.cluster.settings(),
@@ -172,6 +173,7 @@ impl Poller {
             Ok((regions, count)) => {
                 poll.probes.miss_lost_stores(known, &regions);
                 (poll.regions, poll.region_count) = (regions, count);
+                poll.drained = drained.unwrap_or_default();
                 poll.operators = or_default(operators, "its operators", &mut poll);
                 poll.settings = or_default(settings, "its settings", &mut poll);
                 // Without the rules, the number of a region's replicas is not known.

@@ -30,6 +30,8 @@ pub struct PdConfig {
     pub one_address: bool,
     /// Whether a refusal for a lack of rights counts as no answer. A store must outlast another server's wrong setting.
     pub retries_denials: bool,
+    /// Whether the first endpoint that answers chooses the cluster, and not [all of them](crate::seeds).
+    pub trusts_first: bool,
     /// The client's name in its calls to stores, in printable ASCII.
     pub name: Option<String>,
 }
@@ -49,6 +51,7 @@ impl PdConfig {
             security: Security::plain(),
             one_address: false,
             retries_denials: false,
+            trusts_first: false,
             name: None,
         }
     }

@@ -3,6 +3,8 @@
 use proto::pdpb;
 use types::{ErrorCode, RequestError};
 
+use crate::seeds::MixedSeeds;
+
 /// Why a call to the coordinator failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum PdError {
@@ -35,6 +37,9 @@ pub enum PdError {
         /// The cluster that answers now.
         found: u64,
     },
+    /// The endpoints belong to several clusters.
+    #[error(transparent)]
+    Mixed(#[from] MixedSeeds),
     /// The coordinator refused, in its own words.
     #[error("coordinator refused {call}: {kind:?}: {message}")]
     Refused {
@@ -77,6 +82,7 @@ impl PdError {
             Self::Status { .. } => "RY-PD-006",
             Self::Answer { .. } => "RY-PD-007",
             Self::NoPd(_) => "RY-PD-008",
+            Self::Mixed(_) => "RY-PD-009",
         })
     }
 

@@ -21,6 +21,7 @@ use types::backoff::Backoff;
 use crate::pd::config::PdConfig;
 use crate::pd::error::PdError;
 use crate::pd::search::{Found, MAX_LEARNED, ask_over, find, refusal, told};
+use crate::seeds::{self, Chosen};
 use crate::tasks::{AbortOnDrop, SingleFlight};
 use crate::{MAX_ANSWER_BYTES, is_for_other_cluster};
 
@@ -58,7 +59,11 @@ impl LeaderCaller {
         let deadline = Instant::now() + timeout;
         let mut backoff = backoff(&config);
         loop {
-            match find(&config, &config.endpoints, None).await {
+            let mut seeds = Chosen { cluster: None, addresses: config.endpoints.clone() };
+            if !config.trusts_first {
+                seeds = seeds::choose(&config.endpoints, &config.security).await?;
+            }
+            match find(&config, &seeds.addresses, seeds.cluster).await {
                 Ok(found) => {
                     let caller = Self::of_cluster(config, found.cluster_id, logger);
                     caller.adopt(found, 0, true);

@@ -59,7 +59,9 @@ pub(super) async fn find(config: &PdConfig, addresses: &[String], expected: Opti
         match found {
             None => break,
             Some(Ok(found)) => return Ok(found),
-            Some(Err(error @ PdError::BadEndpoint(_))) if expected.is_none() => return Err(error),
+            Some(Err(PdError::BadEndpoint(bad))) if config.endpoints.contains(&bad) => {
+                return Err(PdError::BadEndpoint(bad));
+            }
             Some(Err(error)) if error.is_denied() && expected.is_none() => return Err(error),
             // A denial says most. But it may be another cluster's, so the search goes on.
             Some(Err(_)) if last.as_ref().is_some_and(PdError::is_denied) => {}

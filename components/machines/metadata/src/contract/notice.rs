@@ -86,7 +86,7 @@ impl Notice {
                     "regions" => regions, "because" => obstacle.why());
             }
             Self::Rebuild(rebuild) => {
-                warn!(logger, "the rebuild of a damaged store has made a step"; "store_id" => rebuild.store.0,
+                warn!(logger, "the repair of a damaged store has made a step"; "store_id" => rebuild.store.0,
                     "stage" => ?rebuild.stage, "successor" => rebuild.successor.map(|store| store.0),
                     "cause" => &rebuild.damage.cause);
             }

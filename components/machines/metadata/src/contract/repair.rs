@@ -8,7 +8,7 @@ use types::StoreId;
 /// Most characters of a cause that the coordinator keeps.
 const MAX_CAUSE_CHARS: usize = 512;
 
-/// What is durable of a rebuild.
+/// What is durable of a rebuild or a drain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RebuildRecord {
     /// The damaged store.
@@ -34,11 +34,11 @@ impl RebuildRecord {
 /// How far a rebuild is. The numbers are those on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RebuildStage {
-    /// A person has ordered it, and it waits for the permit.
-    Ordered = 0,
+    /// It has no permit: the store is drained, or a person's order waits.
+    Waiting = 0,
     /// It has the cluster's one permit.
     Permitted = 1,
-    /// It has given the permit back.
+    /// The store is gone, or it has given the permit back.
     Ended = 2,
 }
 
@@ -46,7 +46,7 @@ pub enum RebuildStage {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RepairChange {
     /// The damaged store leaves, because other stores can take its replicas.
-    Drain,
+    Drain(Damage),
     /// It gets the permit, if no other store has it.
     Permit(Damage),
     /// Its server has joined as this new store, so it leaves.
@@ -60,7 +60,7 @@ pub enum RepairChange {
 pub struct RepairStatus {
     /// What is or was wrong.
     pub damage: Damage,
-    /// `draining`, `scrubbing`, `rebuilding`, `waiting`, `needs-operator` or `rebuilt`.
+    /// `draining`, `scrubbing`, `rebuilding`, `waiting`, `needs-operator`, `rebuilt` or `drained`.
     pub state: &'static str,
     /// One sentence, with the next step.
     pub detail: String,

@@ -37,7 +37,11 @@ impl MetaUpdate<'_> {
     pub(super) fn repair(&mut self, at: Moment, store: StoreId, change: RepairChange) -> Result<(), CoordinatorError> {
         let known = self.meta.rebuilds.get(&store).cloned();
         match (change, known) {
-            (RepairChange::Drain, _) => drop(self.remove_store(at.now, store)?),
+            (RepairChange::Drain(damage), known) => {
+                self.remove_store(at.now, store)?;
+                self.forget_old_rebuilds(at);
+                self.set_rebuild(known.unwrap_or_else(|| new_rebuild(at, store, damage)));
+            }
             (RepairChange::Permit(damage), known) => {
                 self.meta.live_store(store)?;
                 self.permit(at, known.unwrap_or_else(|| new_rebuild(at, store, damage)));
@@ -63,15 +67,19 @@ impl MetaUpdate<'_> {
             Some(_) if !planted!("two-permits") => return,
             _ => {}
         }
+        self.forget_old_rebuilds(at);
+        self.set_rebuild(RebuildRecord { stage: RebuildStage::Permitted, since_unix_ms: at.unix_ms, ..rebuild });
+    }
+
+    fn forget_old_rebuilds(&mut self, at: Moment) {
         let is_old = |known: &RebuildRecord| known.stage == RebuildStage::Ended && known.age(at.unix_ms) > BRAKE;
         let old = self.meta.rebuilds.values().filter(|known| is_old(known));
         self.writes.extend(old.map(|old| Record::Rebuild(old.clone()).delete()));
         self.meta.rebuilds.retain(|_, known| !is_old(known));
-        self.set_rebuild(RebuildRecord { stage: RebuildStage::Permitted, since_unix_ms: at.unix_ms, ..rebuild });
     }
 
     fn end_rebuild(&mut self, at: Moment, rebuild: RebuildRecord) {
-        if rebuild.successor.is_some() {
+        if rebuild.successor.is_some() || self.meta.live_store(rebuild.store).is_err() {
             return self.set_rebuild(RebuildRecord {
                 stage: RebuildStage::Ended,
                 since_unix_ms: at.unix_ms,
@@ -89,6 +97,6 @@ impl MetaUpdate<'_> {
 }
 
 fn new_rebuild(at: Moment, store: StoreId, damage: Damage) -> RebuildRecord {
-    let stage = RebuildStage::Ordered;
+    let stage = RebuildStage::Waiting;
     RebuildRecord { store, stage, since_unix_ms: at.unix_ms, is_ordered: false, successor: None, damage }
 }

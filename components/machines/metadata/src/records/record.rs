@@ -399,7 +399,7 @@ fn read_rebuild(reader: &mut Reader<'_>) -> Result<RebuildRecord, DecodeError> {
     Ok(RebuildRecord {
         store: reader.u64()?.into(),
         stage: match reader.u8()? {
-            0 => RebuildStage::Ordered,
+            0 => RebuildStage::Waiting,
             1 => RebuildStage::Permitted,
             2 => RebuildStage::Ended,
             other => return Err(reader.impossible("stage", other.into())),

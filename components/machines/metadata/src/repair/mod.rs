@@ -1,6 +1,7 @@
 //! What becomes of a damaged store (H5). Heartbeats go in; their answers and changes of records come out.
 //!
-//! Only orders and the permit are durable. A new leadership learns the damage from heartbeats, and asks for new scrubs.
+//! Only orders, drains and the permit are durable. A new leadership learns the damage from heartbeats, and asks for new
+//! scrubs.
 //!
 //! Reading order: this file, `step` (the decision), `quorums` (its evidence).
 
@@ -25,7 +26,7 @@ use crate::records::meta::Meta;
 /// A server rebuilds its store only once in this time without an order: its disk is probably failing.
 pub(crate) const BRAKE: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// People are told of a rebuild for so long after its end.
+/// People are told of a rebuild or a drain for so long after its end.
 const NOTICE: Duration = Duration::from_secs(24 * 3600);
 
 /// The rest of the coordinator's state.
@@ -103,7 +104,7 @@ impl Repairs {
             self.cases.insert(store, case);
         }
         for rebuild in meta.rebuilds.values() {
-            let is_open = rebuild.successor.is_none();
+            let is_open = rebuild.successor.is_none() && rebuild.stage != RebuildStage::Ended;
             let is_idle = is_open && rebuild.store == store && (!self.is_damaged(store) || self.blocks_another(store));
             if is_open && rebuild.stage == RebuildStage::Permitted && set_aside.contains(&rebuild.store) {
                 changes.push((rebuild.store, RepairChange::Succeed(store)));
@@ -147,7 +148,7 @@ impl Repairs {
         Some(Inquiry { term: term.0, asked_at: now.0, scrub_within_ms: within.as_millis() as u64 })
     }
 
-    /// How the repair of a store stands, or that a rebuild has lately made the store.
+    /// How the repair of a store stands, or how it has lately ended.
     pub(crate) fn status(&self, facts: Facts<'_>, store: StoreId) -> Option<RepairStatus> {
         let status = |damage: &Damage, state, detail| Some(RepairStatus { damage: damage.clone(), state, detail });
         let rebuild = facts.meta.rebuilds.get(&store).filter(|_| facts.meta.live_store(store).is_ok());
@@ -166,9 +167,14 @@ impl Repairs {
         if let Some(damage) = case.map(|case| &case.damage).or(rebuild.map(|rebuild| &rebuild.damage)) {
             return status(damage, "waiting", "its server does not report: start it".to_owned());
         }
-        let origin = facts.meta.origin_of(store).filter(|origin| origin.stage == RebuildStage::Ended)?;
+        let is_news = |it: &&RebuildRecord| it.stage == RebuildStage::Ended && it.age(facts.at.unix_ms) <= NOTICE;
+        if let Some(own) = facts.meta.rebuilds.get(&store).filter(|own| own.successor.is_none()).filter(is_news) {
+            let detail = "other stores have its replicas: check its disk, and start its server with an empty directory";
+            return status(&own.damage, "drained", detail.to_owned());
+        }
+        let origin = facts.meta.origin_of(store).filter(is_news)?;
         let detail = format!("it has replaced the damaged store {} on the same disk: check that disk", origin.store);
-        status(&origin.damage, "rebuilt", detail).filter(|_| origin.age(facts.at.unix_ms) <= NOTICE)
+        status(&origin.damage, "rebuilt", detail)
     }
 }
 

@@ -128,7 +128,7 @@ impl Repairs {
 impl Step {
     pub(super) fn change(&self, damage: &Damage) -> Option<RepairChange> {
         match self {
-            Self::Drain => Some(RepairChange::Drain),
+            Self::Drain => Some(RepairChange::Drain(damage.clone())),
             Self::Permit => Some(RepairChange::Permit(damage.clone())),
             _ => None,
         }

@@ -236,6 +236,26 @@ fn a_spare_store_takes_the_replicas_unless_it_is_unfit() {
 }
 
 #[test]
+fn people_are_told_of_a_drain_for_a_day_also_by_a_new_leader() {
+    let mut cluster = Cluster::new();
+    cluster.register(4, 4).unwrap();
+    cluster.sound.push(4);
+    cluster.run(3);
+    cluster.shows(3, "draining", "");
+    cluster.set_members(&[1, 2, 4].map(|store| (store, PeerRole::Voter)));
+    for _ in 0..60 {
+        cluster.bench.pass(SECOND);
+        cluster.report_region();
+        [1, 2, 4].into_iter().for_each(|store| drop(cluster.report(stats(store, store, None, &[]))));
+    }
+    assert_eq!(cluster.state(3), StoreState::Tombstone);
+    cluster.bench.restart();
+    cluster.shows(3, "drained", "check its disk");
+    cluster.bench.pass(25 * 3600 * SECOND);
+    assert_eq!(cluster.bench.view().repair(StoreId(3)), None);
+}
+
+#[test]
 fn a_damaged_store_gets_no_leader_and_no_replica() {
     let mut cluster = Cluster::new();
     cluster.run(1);

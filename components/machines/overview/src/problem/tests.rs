@@ -420,6 +420,9 @@ fn a_damaged_store_is_named_with_its_next_step() {
     let mut poll = proven();
     poll.stores[2].repair = serde_json::from_value(json!({ "state": "rebuilt", "detail": "check its disk" })).unwrap();
     assert_eq!((kinds(&poll), super::notices(&poll)), (vec![], vec!["Store 3 is new: check its disk.".to_owned()]));
+    let drained = json!({ "store": { "id": 9 }, "repair": { "state": "drained", "cause": "7.sst", "detail": "look" } });
+    poll.drained = vec![serde_json::from_value(drained).unwrap()];
+    assert_eq!((kinds(&poll), &*super::notices(&poll)[1]), (vec![], "Store 9 was damaged: 7.sst. Look."));
     poll.probes.answers.get_mut(&StoreId(1)).unwrap().scrub_error = Some("no space".to_owned());
     assert_eq!(kinds(&poll), [Kind::NotChecked]);
 }
