@@ -36,8 +36,8 @@ const EVERYWHERE: &str = "Options of every command";
 #[derive(Clone, Debug, Args)]
 #[command(after_help = NOTES)]
 pub struct CtlArgs {
-    /// Addresses of the cluster's servers, or of its separate coordinator, with commas between them. The first that
-    /// answers is used.
+    /// Addresses of the cluster's servers, or of its separate coordinator, with commas between them. If they belong to
+    /// several clusters, that of most addresses is used.
     #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "HOST:PORT,…", value_delimiter = ',',
         env = "RAFTYARD_PD", default_values = DEFAULT_PD)]
     pub pd: Vec<String>,

@@ -111,7 +111,12 @@ fn a_store_that_does_not_open_is_rebuilt_by_its_next_starts() {
 
         // The new store gets no replica, so the old data must stay, also through a kill.
         cluster.ctl(&["config", "set", "replica-schedule-limit", "0"]).unwrap();
+        cluster.ctl(&["config", "set", "enable-rebuild", "false"]).unwrap();
         cluster.stores[2].start();
+        reach(&cluster, "needs-operator", "enable-rebuild").await;
+        let (status, view) = http::get(&cluster.stores[2].address, "/raftyard/coordinator").await.unwrap();
+        assert!(status == 503 && view.contains("cluster_id"), "a shut store tells its cluster to new clients: {view}");
+        cluster.ctl(&["config", "set", "enable-rebuild", "true"]).unwrap();
         reach(&cluster, "rebuilding", "has joined").await;
         cluster.stores[2].kill();
         assert!(manifest(&dir.join(format!("damaged/{old}/log"))).exists());

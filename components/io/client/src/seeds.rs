@@ -12,7 +12,7 @@ use net::{Security, host_and_port};
 use serde_json::Value;
 use tokio::time::{Instant, timeout_at};
 
-use crate::http::{Method, request};
+use crate::http::{Answer, HttpError, Method, request};
 
 /// Longest wait for the first seed that names a cluster.
 const FIRST_WAIT: Duration = Duration::from_secs(2);
@@ -30,64 +30,89 @@ pub struct MixedSeeds(String);
 pub(crate) struct Chosen {
     /// `None` if there is only one seed, or if none has named a cluster.
     pub(crate) cluster: Option<u64>,
-    /// Without those of other clusters. Those that have not answered come last.
+    /// Without those of other clusters. Those that have named the cluster come first.
     pub(crate) addresses: Vec<String>,
 }
 
+/// What a seed tells of its cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Vote {
+    Cluster(u64),
+    /// It refuses the caller's certificate, or the lack of one. So it is not of a cluster that accepts the caller.
+    Refusal,
+}
+
 /// What each seed has answered.
-type Heard<'a> = BTreeMap<&'a str, Option<u64>>;
+type Heard<'a> = BTreeMap<&'a str, Option<Vote>>;
 
 /// Asks all seeds for their cluster.
 pub(crate) async fn choose(seeds: &[String], security: &Security) -> Result<Chosen, MixedSeeds> {
     let mut distinct = BTreeSet::new();
     let asked = seeds.iter().filter(|seed| distinct.insert(host_and_port(seed)));
-    let ask = async |seed| (seed, cluster_at(seed, security).await);
+    let ask = async |seed| (seed, vote_of(seed, security).await);
     let mut asked: FuturesUnordered<_> = asked.map(|seed| ask(seed.as_str())).collect();
     let count = asked.len();
     let mut heard = Heard::new();
+    let mut voters = BTreeSet::new();
     let mut deadline = Instant::now() + FIRST_WAIT;
     while count > 1
         && majority(&heard, count).is_none()
-        && let Ok(Some((seed, cluster))) = timeout_at(deadline, asked.next()).await
+        && let Ok(Some((seed, answer))) = timeout_at(deadline, asked.next()).await
     {
-        if cluster.is_some() && heard.values().all(Option::is_none) {
+        // A store under two names has one vote.
+        let vote = answer.filter(|(vote, store)| store.is_none_or(|store| voters.insert((*vote, store))));
+        if vote.is_some() && heard.values().all(Option::is_none) {
             deadline = Instant::now() + LATER_WAIT;
         }
-        heard.insert(seed, cluster);
+        heard.insert(seed, vote.map(|(vote, _)| vote));
     }
     decide(seeds, &heard, count)
 }
 
 fn decide(seeds: &[String], heard: &Heard<'_>, count: usize) -> Result<Chosen, MixedSeeds> {
-    let named: BTreeSet<u64> = heard.values().flatten().copied().collect();
-    let cluster = majority(heard, count).or(named.first().copied().filter(|_| named.len() == 1));
-    if cluster.is_none() && !named.is_empty() {
-        let told = heard.iter().filter_map(|(seed, cluster)| Some(format!("{seed} is of cluster {}", (*cluster)?)));
+    let votes: BTreeSet<Vote> = heard.values().flatten().copied().collect();
+    let winner = majority(heard, count).or(votes.first().copied().filter(|_| votes.len() == 1));
+    if winner.is_none() && !votes.is_empty() {
+        let told = heard.iter().filter_map(|(seed, vote)| match (*vote)? {
+            Vote::Cluster(id) => Some(format!("{seed} is of cluster {id}")),
+            Vote::Refusal => Some(format!("{seed} refuses this client's certificates or their lack")),
+        });
         return Err(MixedSeeds(told.collect::<Vec<_>>().join(", ")));
     }
-    let is_foreign = |seed: &str| matches!(heard.get(seed), Some(named @ Some(_)) if *named != cluster);
-    let mut addresses: Vec<String> = seeds.iter().filter(|seed| !is_foreign(seed)).cloned().collect();
-    addresses.sort_by_key(|seed| cluster.is_some() && !heard.contains_key(seed.as_str()));
+    let vote = |seed: &String| heard.get(seed.as_str()).copied().flatten();
+    let mut addresses = seeds.to_vec();
+    let cluster = match winner {
+        Some(Vote::Cluster(id)) => Some(id),
+        _ => None,
+    };
+    // After a refusal no id protects the caller from a late seed of another cluster.
+    addresses.retain(|seed| vote(seed) == winner || vote(seed).is_none() && cluster.is_some());
+    addresses.sort_by_key(|seed| vote(seed) != winner);
     Ok(Chosen { cluster, addresses })
 }
 
-fn majority(heard: &Heard<'_>, count: usize) -> Option<u64> {
-    let named = || heard.values().flatten();
-    named().find(|cluster| named().filter(|other| other == cluster).count() > count / 2).copied()
+fn majority(heard: &Heard<'_>, count: usize) -> Option<Vote> {
+    let votes = || heard.values().flatten();
+    votes().find(|vote| votes().filter(|other| other == vote).count() > count / 2).copied()
 }
 
-/// Over HTTP, because a server tells its cluster there also while the coordinator has no leader.
-async fn cluster_at(seed: &str, security: &Security) -> Option<u64> {
-    let get = async |path| {
-        let answer = request(seed, Method::Get, path, None, FIRST_WAIT + LATER_WAIT, security).await.ok()?;
-        Some(serde_json::from_slice::<Value>(&answer.body).unwrap_or_default())
+/// With the id of the seed's store. Over HTTP, because a server tells its cluster there also while the coordinator has
+/// no leader, and while its store is shut.
+async fn vote_of(seed: &str, security: &Security) -> Option<(Vote, Option<u64>)> {
+    let get = async |path| request(seed, Method::Get, path, None, FIRST_WAIT + LATER_WAIT, security).await;
+    let json = |answer: &Answer| serde_json::from_slice::<Value>(&answer.body).unwrap_or_default();
+    let view = match get("/raftyard/coordinator").await {
+        Ok(Answer { status: 403, .. }) | Err(HttpError::NeedsTls(_) | HttpError::Distrusted { .. }) => {
+            return Some((Vote::Refusal, None));
+        }
+        answer => json(&answer.ok()?),
     };
-    let view = get("/raftyard/coordinator").await?;
-    match view["mode"].as_str() {
-        Some("hosted") => view["cluster_id"].as_u64(),
-        Some("empty") => None,
-        _ => get("/pd/api/v1/cluster").await?["id"].as_u64(),
-    }
+    let cluster = match (view["mode"].as_str(), view["cluster_id"].as_u64()) {
+        (Some("empty"), _) => None,
+        (_, None) => json(&get("/pd/api/v1/cluster").await.ok()?)["id"].as_u64(),
+        (_, named) => named,
+    };
+    Some((Vote::Cluster(cluster?), view["store_id"].as_u64()))
 }
 
 #[cfg(test)]
@@ -95,11 +120,16 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    /// A digit is a seed's cluster, `-` a seed without one, and `?` a silent seed. Gives the cluster and the seeds.
+    /// A digit is a seed's cluster, `-` a seed without one, `!` a refusal, and `?` a silent seed. Gives the cluster and
+    /// the seeds.
     fn chosen(answers: &str) -> Result<(Option<u64>, String), MixedSeeds> {
         let seeds: Vec<String> = ('a'..).take(answers.len()).map(String::from).collect();
         let answered = seeds.iter().zip(answers.chars()).filter(|(_, answer)| *answer != '?');
-        let heard = answered.map(|(seed, answer)| (seed.as_str(), answer.to_digit(10).map(u64::from))).collect();
+        let vote = |answer: char| match answer {
+            '!' => Some(Vote::Refusal),
+            _ => answer.to_digit(10).map(|id| Vote::Cluster(id.into())),
+        };
+        let heard = answered.map(|(seed, answer)| (seed.as_str(), vote(answer))).collect();
         decide(&seeds, &heard, seeds.len()).map(|chosen| (chosen.cluster, chosen.addresses.concat()))
     }
 
@@ -108,13 +138,16 @@ mod tests {
         for (answers, cluster, addresses) in [
             ("877", Some(7), "bc"),
             ("778", Some(7), "ab"),
+            ("!77", Some(7), "bc"),
             ("?77", Some(7), "bca"),
-            ("-7?", Some(7), "abc"),
+            ("-7?", Some(7), "bac"),
+            ("8!!", None, "bc"),
+            ("?!!", None, "bc"),
             ("?-", None, "ab"),
         ] {
             assert_eq!(chosen(answers).unwrap(), (cluster, addresses.to_owned()), "{answers}");
         }
-        for answers in ["87", "87-", "8?7", "789", "8877", "877--"] {
+        for answers in ["87", "8!", "87-", "8?7", "789", "8877", "877--"] {
             assert!(chosen(answers).unwrap_err().to_string().contains("is of cluster 8"), "{answers}");
         }
     }

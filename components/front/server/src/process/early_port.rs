@@ -5,17 +5,19 @@ use std::os::fd::AsFd;
 use std::sync::Arc;
 
 use axum::Json;
-use axum::http::{StatusCode, Version};
+use axum::http::{StatusCode, Uri, Version};
 use axum::response::IntoResponse;
 use futures::stream;
 use net::{Bounds, Port};
 use observe::ConnectionMetrics;
+use serde_json::json;
 use services::access::{Judge, guard};
 use slog::Logger;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tonic::Status;
 use tonic::service::Routes;
+use types::ClusterId;
 
 use super::runtime::NodeRuntime;
 
@@ -28,6 +30,7 @@ const STARTING: &str = "the store is starting";
 /// When the process has no file left for the listener.
 pub(super) fn serve(
     routes: Routes,
+    cluster: Option<ClusterId>,
     listener: &TcpListener,
     judge: &Judge,
     runtime: &NodeRuntime,
@@ -51,9 +54,16 @@ pub(super) fn serve(
         };
         Some((io::Result::Ok(connection), (port, ended)))
     });
-    let refuse = async |version: Version| match version {
-        Version::HTTP_2 => Status::unavailable(STARTING).into_http(),
-        _ => (StatusCode::SERVICE_UNAVAILABLE, Json(STARTING)).into_response(),
+    let refuse = move |version: Version, uri: Uri| async move {
+        match (version, cluster) {
+            (Version::HTTP_2, _) => Status::unavailable(STARTING).into_http(),
+            // A new client chooses its cluster by this path.
+            (_, Some(cluster)) if uri.path() == "/raftyard/coordinator" => {
+                let answer = json!({ "error": STARTING, "cluster_id": cluster.0 });
+                (StatusCode::SERVICE_UNAVAILABLE, Json(answer)).into_response()
+            }
+            _ => (StatusCode::SERVICE_UNAVAILABLE, Json(STARTING)).into_response(),
+        }
     };
     let routes = routes.into_axum_router().fallback(refuse);
     let serving = services::port::serve(net::grpc::server(), guard(routes.into(), judge), Box::pin(incoming), None);

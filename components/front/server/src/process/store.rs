@@ -49,6 +49,7 @@ use crate::cluster::survey::SurveyService;
 use crate::cluster::{census, standing};
 use crate::config::{Config, RaftstoreConfig};
 use crate::data_dir::damaged;
+use crate::data_dir::identity::Identity;
 use crate::data_dir::role::NodeRole;
 use crate::error::NodeError;
 use crate::http::status;
@@ -229,6 +230,7 @@ async fn start(
     let endpoints = if server.single { own.clone() } else { server.endpoints() };
     let mut pd_config =
         PdConfig { security: security.clone(), retries_denials: true, ..PdConfig::new(endpoints.clone()) };
+    let own_cluster = Identity::read(data_dir).map(|identity| identity.ident.cluster);
     let shut = shut_store(data_dir, on_damage);
     let sets_aside = shut.is_some() || damaged::has_begun(data_dir);
     if sets_aside || !damaged::stores(data_dir).is_empty() {
@@ -237,7 +239,7 @@ async fn start(
         pd_config.endpoints.extend(others.filter(|other| !endpoints.contains(other) && *other != ports.address));
     }
     if sets_aside {
-        let refusing = early_port::serve(Routes::default(), &listener, &judge, runtime, logger);
+        let refusing = early_port::serve(Routes::default(), own_cluster, &listener, &judge, runtime, logger);
         let _refusing = refusing.map_err(|source| NodeError::Listen { address: ports.address.clone(), source })?;
         let steps =
             Shut { dir: data_dir, address: &ports.address, config: pd_config.clone(), starting: &starting, logger };
@@ -277,7 +279,7 @@ async fn start(
     let survey = SurveyService::new(engines.clone(), description.clone(), Arc::clone(&addresses), hosted.clone());
     let routes = routes.add_service(survey.into_server());
     // Others may be waiting for this store: a founder for its seeds, or a new coordinator for a survey.
-    let early = early_port::serve(routes.clone(), &listener, &judge, runtime, logger);
+    let early = early_port::serve(routes.clone(), own_cluster, &listener, &judge, runtime, logger);
     let early = early.map_err(|source| NodeError::Listen { address: ports.address.clone(), source })?;
     let joiner = Joiner {
         data_dir,

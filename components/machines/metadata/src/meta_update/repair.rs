@@ -38,6 +38,9 @@ impl MetaUpdate<'_> {
         let known = self.meta.rebuilds.get(&store).cloned();
         match (change, known) {
             (RepairChange::Drain(damage), known) => {
+                // The record of a removed store loses its address, and people must find the disk.
+                let address = &self.meta.live_store(store)?.description.address;
+                let damage = Damage { cause: format!("at {address}, {}", damage.cause), ..damage };
                 self.remove_store(at.now, store)?;
                 self.forget_old_rebuilds(at);
                 self.set_rebuild(known.unwrap_or_else(|| new_rebuild(at, store, damage)));

@@ -169,7 +169,7 @@ impl Repairs {
         }
         let is_news = |it: &&RebuildRecord| it.stage == RebuildStage::Ended && it.age(facts.at.unix_ms) <= NOTICE;
         if let Some(own) = facts.meta.rebuilds.get(&store).filter(|own| own.successor.is_none()).filter(is_news) {
-            let detail = "other stores have its replicas: check its disk, and start its server with an empty directory";
+            let detail = "other stores have its replicas: check its disk before its server joins as a new store";
             return status(&own.damage, "drained", detail.to_owned());
         }
         let origin = facts.meta.origin_of(store).filter(is_news)?;

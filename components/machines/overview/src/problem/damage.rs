@@ -49,7 +49,8 @@ fn damaged(poll: &Poll, store: &Store) -> Option<Problem> {
         }
         None if own.is_some_and(|own| own.is_lasting) => (
             "is damaged",
-            "keep its data, and replace it: see \"A store's disk is damaged or lost\" in docs/failures.md",
+            "keep its data. If no repair begins within a minute, replace it: see \"A store's disk is damaged or lost\" in \
+             docs/failures.md",
         ),
         None => ("cannot read its data", "it tries again. Look at its disk, and at its limit of open files"),
     };
