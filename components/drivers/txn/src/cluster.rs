@@ -222,6 +222,21 @@ impl ClusterSession {
         Ok((region, own))
     }
 
+    /// Divides a plain range by the regions as they are known. No part is empty.
+    pub async fn parts(&self, mut rest: KeyRange) -> Result<Vec<KeyRange>, Error> {
+        let mut parts = Vec::new();
+        while !rest.is_empty() {
+            let region = self.host.locate(&Target::at(key::encode(&rest.start), self.deadline())).await?;
+            // With a border that is no row, the store's refusal names the kind of the cluster.
+            let Some(end) = key::decode(&region.range.end).filter(|end| rest.is_below_end(end)) else {
+                parts.push(rest);
+                break;
+            };
+            parts.push(KeyRange::new(std::mem::replace(&mut rest.start, end.clone()), end));
+        }
+        Ok(parts)
+    }
+
     /// Sends a command to the region of a plain key.
     pub async fn call<C: Command>(&self, key: &[u8], command: C) -> Result<C::Response, Error> {
         Ok(self.call_stored(key::encode(key), &UndeterminedFlag::default(), command).await?.1)

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use layer::BoxFuture;
+use futures::TryStreamExt;
+use layer::{BoxFuture, in_parallel};
 use proto::kvrpcpb::{BatchGetRequest, Context, GetRequest, KvPair, LockInfo, ScanRequest};
 use types::{KeyRange, Timestamp, successor};
 
-use crate::cluster::{ClusterSession, Direction};
+use crate::cluster::{ClusterSession, Direction, MAX_PARALLEL};
 use crate::command::OLD_STORE_PAUSE;
 use crate::error::Error;
 use crate::page::{GROWTH, MAX_PAGE_LENGTH, PAGE_BYTES, PageSize, pair_bytes};
@@ -17,8 +18,9 @@ use crate::resolver::LockResolver;
 const FIRST_PAGE_PAIRS: usize = 128;
 /// The same for values of any size, at a store that does not bound the bytes of a page.
 const UNBOUNDED_PAGE_PAIRS: usize = 16;
-/// The most keys that one request counts, so that it ends within its time.
-const MAX_COUNTED: u32 = if cfg!(test) { 100 } else { 256 << 10 };
+/// The most keys that one request of a count reads. So it ends within its time, even if [`MAX_PARALLEL`] such requests
+/// share one worker of a store.
+const MAX_COUNTED: u32 = if cfg!(test) { 512 } else { 32 << 10 };
 
 pub(crate) type Pairs = Vec<(Bytes, Bytes)>;
 /// Pairs, and the rest of their range.
@@ -226,10 +228,19 @@ impl Snapshot {
         self.read_pages(range, limits, if is_backward { Direction::Backward } else { Direction::Forward }).await
     }
 
-    /// How many keys of a range have a value. The stores count them.
+    /// How many keys of a range have a value. The stores count them, in 16 regions at a time. A leader remembers its
+    /// counts, so a later one reads little more than the keys that were written since (G5).
     pub async fn count(&self, range: KeyRange) -> Result<u64, Error> {
-        let limits = Limits { first_page: FIRST_PAGE_PAIRS, pairs: usize::MAX, bytes: usize::MAX, keys_only: true };
-        Ok(self.walk::<(Bytes, Bytes)>(range, limits, Direction::Forward, None).await?.0)
+        let walks = self.cluster.parts(range).await?.into_iter().map(|part| {
+            let limits = Limits { first_page: FIRST_PAGE_PAIRS, pairs: usize::MAX, bytes: usize::MAX, keys_only: true };
+            self.walk::<(Bytes, Bytes)>(part, limits, Direction::Forward, None)
+        });
+        let mut counts = in_parallel(MAX_PARALLEL, walks.collect::<Vec<_>>().into_iter());
+        let mut sum = 0;
+        while let Some((count, _)) = counts.try_next().await? {
+            sum += count;
+        }
+        Ok(sum)
     }
 
     pub(crate) fn read(&self, key: Bytes) -> BoxFuture<'_, Result<Option<Bytes>, Error>> {

@@ -4,8 +4,8 @@
 //! timestamp. A *prewrite* puts a lock with the new value on each key, and each lock names the transaction's *primary*
 //! key. The commit of the primary's lock decides the transaction; anyone may then resolve the other locks. With *async
 //! commit* the presence of all locks decides. With *one-phase commit* one request writes the versions at once.
-//! `docs/internals/design/transactions.md` has the rules T9 to T26. Scans skip known ranges of deleted keys, by G1 to
-//! G4 in `docs/internals/design/scans.md`.
+//! `docs/internals/design/transactions.md` has the rules T9 to T26. Scans skip known ranges of deleted keys, and
+//! counts add up known sums, by G1 to G6 in `docs/internals/design/scans.md`.
 //! The store's side of watches has the rules of `docs/internals/design/journal.md`.
 //! Groups of commands and advisory range locks have the rules of `docs/internals/design/contention.md`.
 //! Followers serve reads too, by V9 to V12 in `docs/internals/design/replica-reads.md`.

@@ -54,14 +54,16 @@ impl Memory {
         Self { range, locks: mvcc.lock_table(), ..Self::default() }
     }
 
-    /// The memory of a follower. It sees no write, so it keeps no locks and no gaps. V10 and V11 take the place of the
-    /// sync.
+    /// The memory of a follower. It sees no write, so it keeps no locks, gaps or tallies. V10 and V11 take the place of
+    /// the sync.
     pub(crate) fn of_replica() -> Self {
         let reads = Arc::new(Reads { is_synced: true.into(), ..Reads::default() });
         let min_rows = u64::MAX;
         planted!("replica-keeps-gaps", min_rows = 1);
+        let tally_keys = 0;
+        planted!("replica-keeps-tallies", tally_keys = 2);
         let memory = Self { reads, replica: Some(Replica::default()), ..Self::default() };
-        memory.with_gap_bounds(GapBounds { min_rows, ..GapBounds::default() })
+        memory.with_gap_bounds(GapBounds { min_rows, tally_keys, ..GapBounds::default() })
     }
 
     /// The pessimistic locks that the end of this tenure would lose: each row with its encoded lock (T30).
@@ -95,7 +97,7 @@ impl Memory {
         }
     }
 
-    /// The memory of a new tenure with other bounds for its gaps.
+    /// The memory of a new tenure with other bounds for its gaps and tallies.
     #[must_use]
     pub fn with_gap_bounds(mut self, bounds: GapBounds) -> Self {
         self.gaps = Arc::new(Gaps::new(bounds));

@@ -119,6 +119,42 @@ fn a_count_passes_borders_deletes_and_locks() {
 }
 
 #[test]
+fn a_count_asks_sixteen_regions_at_a_time() {
+    let borders: Vec<String> = (1..32).map(|number| format!("{:03}", 10 * number)).collect();
+    let mut world = World::new(&borders.iter().map(String::as_str).collect::<Vec<_>>());
+    world.write(|txn| (0..320).for_each(|number| txn.put(key(number), ""))).unwrap();
+    world.pass(super::world::SECOND);
+    let client = world.client.clone();
+    let snapshot = client.snapshot(world.run(client.timestamp()).unwrap());
+    let mut time = |range: KeyRange, keys| {
+        let began = client.host().now();
+        assert_eq!(world.run(snapshot.count(range)).unwrap(), keys);
+        client.host().now().since(began)
+    };
+    let one = time(KeyRange::new("001", "009"), 8);
+    assert!(!one.is_zero());
+    assert_eq!([time(KeyRange::new("", "160"), 160), time(KeyRange::new("", "161"), 161)], [one, 2 * one]);
+    // The client does not know these borders yet.
+    ["005", "315"].into_iter().for_each(|border| world.shared.split(border));
+    assert_eq!(world.run(snapshot.count(KeyRange::all())).unwrap(), 320);
+}
+
+#[test]
+fn a_repeated_count_takes_one_request_in_each_region() {
+    let mut world = World::new(&[]);
+    world.write(|txn| (0..900).for_each(|number| txn.put(key(number), ""))).unwrap();
+    world.pass(super::world::SECOND);
+    let client = world.client.clone();
+    let snapshot = client.snapshot(world.run(client.timestamp()).unwrap());
+    let requests = [(); 2].map(|()| {
+        world.shared.sent.lock().clear();
+        assert_eq!(world.run(snapshot.count(KeyRange::all())).unwrap(), 900);
+        world.count(|sent| matches!(sent, Request::Scan(_)))
+    });
+    assert_eq!(requests, [2, 1]);
+}
+
+#[test]
 fn a_page_is_one_request_and_ends_at_its_bytes() {
     let mut world = World::new(&[]);
     world.write(|txn| (0..500).for_each(|number| txn.put(key(number), ""))).unwrap();

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use layer::Access;
 use proto::kvrpcpb::{self, Assertion, Op, ScanLockRequest, ScanRequest};
 use proto::txn::ChangesRequest;
-use types::{KeyRange, Timestamp};
+use types::{KeyRange, Timestamp, planted};
 
 use super::progress::{CommandProgress, PART_ROWS};
 use super::range_lock::Stage;
@@ -62,6 +62,7 @@ pub(super) fn declare(memory: &Memory, request: &Request, progress: &mut Command
     match request {
         Request::Get(get) => Access::Read { rows, at: moment(get.version) },
         Request::BatchGet(get) => Access::Read { rows, at: moment(get.version) },
+        Request::Scan(scan) if planted!("count-passes-writers") && scan.skip > 0 => SEARCH,
         Request::Scan(scan) => Access::Scan { ranges: vec![scan_range(scan)], at: moment(scan.version) },
         Request::ScanLock(scan) => Access::Scan { ranges: vec![listed_range(scan)], at: moment(scan.max_version) },
         Request::Validate(validate) => Access::Scan { ranges: encode_ranges(&validate.ranges), at: validate.commit_ts },
@@ -173,6 +174,7 @@ fn read_timestamps(request: &Request) -> [u64; 3] {
     match request {
         Request::Get(get) => only(get.version),
         Request::BatchGet(get) => only(get.version),
+        Request::Scan(scan) if planted!("count-keeps-max-ts") && scan.skip > 0 => only(0),
         Request::Scan(scan) => only(scan.version),
         Request::Validate(validate) => only(validate.commit_ts),
         Request::Changes(changes) => only(changes.at_ts),

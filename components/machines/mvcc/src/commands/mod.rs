@@ -4,6 +4,7 @@ mod access;
 mod at_replica;
 mod changes;
 mod commit;
+mod count;
 mod delete_range;
 mod gc;
 mod group;

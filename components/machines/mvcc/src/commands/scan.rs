@@ -5,14 +5,15 @@ use layer::{Access, Step};
 use proto::kvrpcpb::write_conflict::Reason;
 use proto::kvrpcpb::{KvPair, ScanRequest, ScanResponse};
 use proto::txn::{ValidateRequest, ValidateResponse};
-use types::Timestamp;
+use types::{Timestamp, planted};
 
 use super::access::scan_range;
+use super::count::Count;
 use super::progress::CommandProgress;
 use super::read::{Meaning, Reader, blocked};
 use super::walk::{Direction, Query, Row, Walk};
 use crate::context::{Context, Evaluated, Stop};
-use crate::gaps::RunningWrite;
+use crate::gaps::{RunningRangeDelete, RunningWrite};
 use crate::history;
 use crate::message::Request;
 use crate::state::Mvcc;
@@ -20,7 +21,7 @@ use crate::tenure::Memory;
 use crate::versions::plain;
 use crate::{errors, key};
 
-/// A request's part in the gaps of its tenure, from one declaration to the next.
+/// A request's part in the gaps and tallies of its tenure, from one declaration to the next.
 #[derive(Default)]
 pub(super) enum GapRole {
     #[default]
@@ -28,27 +29,50 @@ pub(super) enum GapRole {
     Writer {
         _write: RunningWrite,
     },
-    Reader(Walk),
+    RangeDelete {
+        _delete: RunningRangeDelete,
+    },
+    Reader(Walk, Option<Box<Count>>),
 }
 
 impl GapRole {
     /// Must be called before the request's snapshot (G3).
     pub(super) fn of(mvcc: &Mvcc, memory: &Memory, request: &Request, access: &Access) -> Self {
         match (request, access) {
-            (Request::Scan(_) | Request::Validate(_), _) => Self::Reader(Walk::new(memory.gaps.watch())),
-            // GC leaves a dead row dead. So does a range delete, which names no rows.
+            (Request::Scan(scan), _) => Self::Reader(Walk::new(memory.gaps.watch()), Count::of(memory, scan)),
+            (Request::Validate(_), _) => Self::Reader(Walk::new(memory.gaps.watch()), None),
+            // GC leaves a dead row dead, and a key with a value keeps it.
             (Request::Gc(_), _) => Self::None,
+            (Request::DeleteRange(delete), Access::Region) => {
+                let range = key::encode_range(&delete.start_key, &delete.end_key);
+                Self::RangeDelete { _delete: memory.gaps.delete_range(&range, mvcc.shared_by_gaps()) }
+            }
             (_, Access::Write { rows, .. }) => {
-                Self::Writer { _write: memory.gaps.write(rows.clone(), mvcc.shared_by_gaps()) }
+                Self::Writer { _write: memory.gaps.commit(rows.clone(), commit_floor(request), mvcc.shared_by_gaps()) }
             }
             _ => Self::None,
         }
     }
 
-    fn walk(&mut self) -> &mut Walk {
-        let Self::Reader(walk) = self else { unreachable!("a scan is declared before its evaluation") };
-        walk
+    fn reader(&mut self) -> (&mut Walk, Option<&mut Count>) {
+        let Self::Reader(walk, count) = self else { unreachable!("a scan is declared before its evaluation") };
+        (walk, count.as_deref_mut())
     }
+}
+
+/// The least timestamp at which a request may commit a lock (G6).
+fn commit_floor(request: &Request) -> Timestamp {
+    Timestamp(match request {
+        Request::Commit(commit) => commit.commit_version,
+        Request::ResolveLock(resolve) => {
+            let outcomes = resolve.txn_infos.iter().map(|info| info.status).chain([resolve.commit_version]);
+            outcomes.filter(|commit_ts| *commit_ts != 0).min().unwrap_or(u64::MAX)
+        }
+        // These follow the primary key, which may be committed (T14).
+        Request::BatchRollback(rollback) => rollback.start_version,
+        Request::Cleanup(cleanup) => cleanup.start_version,
+        _ => u64::MAX,
+    })
 }
 
 pub(super) fn scan(
@@ -63,19 +87,32 @@ pub(super) fn scan(
     context.check_read(reader.at, is_kept)?;
     super::delete_range::check_backup(context, request)?;
     let limit = request.limit as usize;
-    let max_bytes = if request.max_bytes == 0 { usize::MAX } else { request.max_bytes as usize };
+    let mut max_bytes = if request.max_bytes == 0 { usize::MAX } else { request.max_bytes as usize };
     let direction = if request.reverse { Direction::Reverse } else { Direction::Forward };
     let rest = progress.rest.get_or_insert_with(|| scan_range(request));
+    let (walk, count) = progress.gaps.reader();
+    let mut skip = request.skip as usize;
+    let mut counted = 0;
+    if let Some(count) = count {
+        if !count.run(context, &reader, walk, rest)? {
+            return Ok(Step::More);
+        }
+        // The client needs only one pair to go on. Further pairs would lie in no tally.
+        if count.read >= skip as u64 && request.max_bytes > 0 {
+            max_bytes = 1;
+        }
+        (skip, counted) = (0, count.read + count.tallied);
+    }
     let pairs = &mut progress.pairs;
     // A short page tells the client that the region has no more keys, so the page is filled.
     while pairs.len() < limit && progress.bytes < max_bytes && !rest.is_empty() {
         if context.turn.is_slice_over() {
             return Ok(Step::More);
         }
-        let skips = if pairs.is_empty() { request.skip as usize - progress.done } else { 0 };
+        let skips = if pairs.is_empty() { skip - progress.done } else { 0 };
         let values = Some(skips + limit - pairs.len());
         let query = Query { direction, at: reader.horizon(), changed_after: reader.at, values };
-        let mut chunk = progress.gaps.walk().next(context, rest, query)?;
+        let mut chunk = walk.next(context, rest, query)?;
         if !request.key_only && !request.reverse {
             let records = chunk.rows.iter_mut().filter_map(|row| Some((&row.row, &mut row.version.as_mut()?.record)));
             context.versions().load_values(records.filter(|(_, record)| record.has_long_value()).collect())?;
@@ -86,7 +123,7 @@ pub(super) fn scan(
                 break;
             }
             let is_plain = row.lock.is_none() && row.version.as_ref().is_some_and(|it| it.commit_ts <= reader.at);
-            if is_plain && pairs.is_empty() && progress.done < request.skip as usize {
+            if is_plain && pairs.is_empty() && progress.done < skip {
                 progress.done += 1;
                 continue;
             }
@@ -99,7 +136,7 @@ pub(super) fn scan(
     }
     Ok(Step::Answer(ScanResponse {
         pairs: std::mem::take(pairs),
-        skipped: progress.done as u32,
+        skipped: (counted + progress.done as u64) as u32,
         is_full: (request.max_bytes > 0).then_some(progress.bytes >= max_bytes),
         ..ScanResponse::default()
     }))
@@ -137,7 +174,14 @@ pub(super) fn validate(
             return Ok(Step::More);
         }
         let rest = progress.rest.get_or_insert_with(|| key::encode_range(&range.start_key, &range.end_key));
-        let chunk = progress.gaps.walk().next(context, rest, query)?;
+        if planted!("validate-uses-tallies")
+            && let Some(mut watch) = context.memory.gaps.watch_tallies(reader.at)
+            && let Some(tally) =
+                watch.known().starting_at(&rest.start).first().filter(|it| it.range.start == rest.start)
+        {
+            rest.start = tally.range.end.clone();
+        }
+        let chunk = progress.gaps.reader().0.next(context, rest, query)?;
         for Row { row, version, lock } in chunk.rows {
             if let Some(version) = version.filter(|version| version.record.start_ts != start_ts) {
                 return Err(errors::conflict(

@@ -7,10 +7,10 @@ use bytes::{Bytes, BytesMut};
 use engine::EngineError;
 use layer::{Cursor, ReadError};
 use observe::metrics::txn::GapEvent;
-use types::{ColumnFamily, KeyRange, Timestamp};
+use types::{ColumnFamily, KeyRange, Timestamp, planted};
 
 use crate::context::Context;
-use crate::gaps::{Gap, Watch};
+use crate::gaps::{Chain, Gap, Watch};
 use crate::key;
 use crate::record::Lock;
 use crate::versions::{QUICK_DEAD, RowState, Version, parts, pass, pass_back, read_row, read_row_back};
@@ -22,7 +22,7 @@ const CHUNK_LOCK_BYTES: usize = 1 << 20;
 const ROW_BUFFER_BYTES: usize = 1024;
 
 /// A range that no key lies in.
-const NO_ROWS: KeyRange = KeyRange { start: Bytes::from_static(&[0]), end: Bytes::from_static(&[0]) };
+pub(super) const NO_ROWS: KeyRange = KeyRange { start: Bytes::from_static(&[0]), end: Bytes::from_static(&[0]) };
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Direction {
@@ -81,6 +81,10 @@ pub(super) struct Chunk {
     pub(super) rows: Vec<Row>,
     /// The part of the range behind the chunk.
     pub(super) rest: KeyRange,
+    /// No put or delete that the query sees in the chunk lies above this timestamp. Dead rows and gaps count too.
+    pub(super) newest: Timestamp,
+    /// The rows with a record above the query's timestamp. Some may lie behind the chunk.
+    pub(super) newer: Vec<Bytes>,
 }
 
 /// What a walk keeps between its chunks, which all read one snapshot.
@@ -100,14 +104,16 @@ impl Walk {
     pub(super) fn next(&mut self, context: Context<'_>, range: &KeyRange, query: Query) -> Result<Chunk, ReadError> {
         let direction = query.direction;
         let metrics = context.mvcc.metrics();
-        let overlaps = |gap: &&KeyRange| gap.is_below_end(&range.start) && range.is_below_end(&gap.start);
+        let overlaps = |gap: &&Chain| gap.range.is_below_end(&range.start) && range.is_below_end(&gap.range.start);
         let mut gaps = self.watch.skippable(query.changed_after).iter().filter(overlaps);
         let gap = if direction == Direction::Forward { gaps.next() } else { gaps.next_back() };
         // The cursors end before the gap. One move could otherwise pass all tombstones in it.
-        let (part, behind_gap) = gap.map_or_else(|| (range.clone(), NO_ROWS), |gap| direction.around(range, gap));
+        let (part, behind_gap) =
+            gap.map_or_else(|| (range.clone(), NO_ROWS), |gap| direction.around(range, &gap.range));
         if part.is_empty() {
             metrics.gaps[GapEvent::Skipped].inc_by(gap.is_some().into());
-            return Ok(Chunk { rows: Vec::new(), rest: behind_gap });
+            let newest = gap.filter(|_| !planted!("tally-forgets-gaps")).map_or(Timestamp::ZERO, |gap| gap.since);
+            return Ok(Chunk { rows: Vec::new(), rest: behind_gap, newest, newer: Vec::new() });
         }
 
         let mut runs = Runs::new(&self.watch, direction, &part, self.crowded.take());
@@ -115,7 +121,7 @@ impl Walk {
         if let Err(ReadError::Engine(EngineError::Unfinished)) = read {
             self.crowded = Some(runs.number);
         }
-        let (mut rows, mut covered) = read?;
+        let Stretch { mut rows, mut covered, newest, newer } = read?;
         let mut gaps = runs.finish();
 
         let (locks, last) = read_locks(context, &covered, direction)?;
@@ -128,21 +134,32 @@ impl Walk {
             locks.iter().for_each(|(row, _)| gap.cut(row));
         }
         self.watch.learn(gaps, context.mvcc.shared_by_gaps());
-        Ok(Chunk { rows: merge(rows, locks, direction), rest: direction.around(range, &covered).1 })
+        Ok(Chunk { rows: merge(rows, locks, direction), rest: direction.around(range, &covered).1, newest, newer })
     }
 }
 
-/// The first rows of a range with a wanted version, and the part of the range that was read.
+/// The versions of a [`Chunk`], before its locks.
+struct Stretch {
+    rows: Vec<Row>,
+    /// The part of the range that was read.
+    covered: KeyRange,
+    newest: Timestamp,
+    newer: Vec<Bytes>,
+}
+
+/// The first rows of a range with a wanted version.
 fn read_versions(
     context: Context<'_>,
     range: &KeyRange,
     query: Query,
     runs: &mut Runs<'_>,
-) -> Result<(Vec<Row>, KeyRange), ReadError> {
+) -> Result<Stretch, ReadError> {
     let open = || context.versions().cursor(ColumnFamily::Write, range.clone());
     let mut cursor = open()?;
     let mut seeker = None;
     let mut rows = Vec::new();
+    let mut newest = Timestamp::ZERO;
+    let mut newer = Vec::new();
     let mut missing = query.values.unwrap_or(usize::MAX);
     let mut buffer = BytesMut::with_capacity(ROW_BUFFER_BYTES);
     let mut record = Vec::new();
@@ -171,6 +188,12 @@ fn read_versions(
         let commit_ts = version.as_ref().map_or(Timestamp::ZERO, |version| version.commit_ts);
         let is_wanted = commit_ts > query.changed_after || has_value && query.values.is_some();
         let kept = (is_wanted || has_value || has_newer).then(|| buffer.split().freeze());
+        if has_value || !planted!("tally-forgets-deletes") {
+            newest = newest.max(commit_ts);
+        }
+        if has_newer {
+            newer.extend(kept.clone());
+        }
         match &kept {
             Some(row) => runs.end_at(row),
             None => runs.add(&buffer, commit_ts),
@@ -185,14 +208,14 @@ fn read_versions(
         };
         if missing == 0 || context.turn.is_slice_over() {
             let covered = query.direction.through(range, row);
-            return Ok((rows, covered));
+            return Ok(Stretch { rows, covered, newest, newer });
         }
         match query.direction {
             Direction::Forward => pass(&mut cursor, |stored| stored.starts_with(row), || key::behind(row))?,
             Direction::Reverse => pass_back(&mut cursor, row)?,
         }
     }
-    Ok((rows, range.clone()))
+    Ok(Stretch { rows, covered: range.clone(), newest, newer })
 }
 
 /// Rows with their locks.

@@ -7,7 +7,7 @@ use super::GapBounds;
 use crate::key;
 
 /// About the memory of a key beside its bytes: the count of its owners, and the allocator's share.
-const KEY_OVERHEAD_BYTES: usize = 48;
+pub(super) const KEY_OVERHEAD_BYTES: usize = 48;
 
 /// A range of dead rows (G2). Its borders lie between rows.
 #[derive(Clone, Debug)]
@@ -39,7 +39,14 @@ impl Gap {
     }
 }
 
-/// Gaps in the order of their keys. None is empty, and no two overlap. Gaps that touch are a *chain*.
+/// Gaps that touch.
+pub(crate) struct Chain {
+    pub(crate) range: KeyRange,
+    /// The newest delete in the range.
+    pub(crate) since: Timestamp,
+}
+
+/// Gaps in the order of their keys. None is empty, and no two overlap.
 #[derive(Clone, Debug, Default)]
 pub(super) struct GapList(Vec<Gap>);
 
@@ -144,13 +151,16 @@ impl GapList {
         gap.rows += next.rows;
     }
 
-    /// The ranges of the chains that have no delete above a timestamp, and enough rows to be worth a new cursor.
-    pub(super) fn chains(&self, at: Timestamp, min_rows: u64) -> Vec<KeyRange> {
+    /// The chains that have no delete above a timestamp, and enough rows to be worth a new cursor.
+    pub(super) fn chains(&self, at: Timestamp, min_rows: u64) -> Vec<Chain> {
         let is_old = |gap: &Gap| gap.since <= at;
         let chains = self.0.chunk_by(|gap, next| is_old(gap) && is_old(next) && gap.is_followed_by(next));
         chains
             .filter(|chain| is_old(&chain[0]) && chain.iter().map(|gap| gap.rows).sum::<u64>() >= min_rows)
-            .map(|chain| KeyRange::new(chain[0].range.start.clone(), chain[chain.len() - 1].range.end.clone()))
+            .map(|chain| Chain {
+                range: KeyRange::new(chain[0].range.start.clone(), chain[chain.len() - 1].range.end.clone()),
+                since: chain.iter().map(|gap| gap.since).fold(Timestamp::ZERO, Timestamp::max),
+            })
             .collect()
     }
 }

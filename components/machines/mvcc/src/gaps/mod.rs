@@ -2,10 +2,11 @@
 //!
 //! A gap never changes an answer: it says only what the reader's snapshot says too. So the tenure knows its running
 //! writes, and while scans run it keeps a journal of the writes that have ended. Together they name each row in which
-//! two snapshots may differ.
+//! two snapshots may differ. The [`tallies`] of counts rest on the same knowledge.
 
 mod list;
 mod room;
+mod tallies;
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -15,15 +16,17 @@ use bytes::Bytes;
 use observe::TxnMetrics;
 use observe::metrics::txn::GapEvent;
 use parking_lot::{Mutex, MutexGuard};
-use types::{KeyRange, Timestamp, planted};
+use types::{Timestamp, planted};
 
-pub(crate) use self::list::Gap;
 use self::list::GapList;
+pub(crate) use self::list::{Chain, Gap};
 pub(crate) use self::room::GapRoom;
 use self::room::Share;
+use self::tallies::TallyList;
+pub(crate) use self::tallies::{RunningRangeDelete, Tally, TallyWatch};
 use crate::limits::MAX_KEY_BYTES;
 
-/// The most bytes of both borders of a gap. The borders of a scan may be longer than any key.
+/// The most bytes of both borders of a gap or a tally. The borders of a scan may be longer than any key.
 const MAX_BORDER_BYTES: usize = 3 * MAX_KEY_BYTES;
 /// A tenure's share of the store's memory grows in such steps, so most changes of gaps take no lock of the store.
 const SHARE_STEP_BYTES: usize = 1024;
@@ -35,7 +38,7 @@ pub(crate) struct SharedByGaps<'a> {
     pub(crate) metrics: &'a TxnMetrics,
 }
 
-/// The bounds of a tenure's gaps (G4). Only tests need other bounds than the default.
+/// The bounds of a tenure's gaps and tallies (G4, G6). Only tests need other bounds than the default.
 #[derive(Clone, Copy, Debug)]
 pub struct GapBounds {
     /// The fewest dead rows that scans skip. Each skip costs new cursors.
@@ -44,17 +47,28 @@ pub struct GapBounds {
     pub max_gaps: usize,
     /// The most bytes in the journal of writes. A scan that has outlasted the journal finds no further gap.
     pub max_journal_bytes: usize,
-    /// The most bytes in the gaps of all tenures of the store.
+    /// The most bytes in the gaps and tallies of all tenures of the store.
     pub max_store_bytes: usize,
+    /// The keys of a new tally; zero for no tallies.
+    pub tally_keys: u64,
+    /// The most changed rows of a tally. Each one costs a count as much as 10 to 20 rows in a row.
+    pub max_changed_rows: usize,
 }
 
 impl Default for GapBounds {
     fn default() -> Self {
-        Self { min_rows: 256, max_gaps: 64, max_journal_bytes: 1 << 20, max_store_bytes: 64 << 20 }
+        Self {
+            min_rows: 256,
+            max_gaps: 64,
+            max_journal_bytes: 1 << 20,
+            max_store_bytes: 64 << 20,
+            tally_keys: 256,
+            max_changed_rows: 16,
+        }
     }
 }
 
-/// The gaps of a tenure, with its running writes and scans.
+/// The gaps and tallies of a tenure, with its running writes and scans.
 #[derive(Default)]
 pub(crate) struct Gaps {
     bounds: GapBounds,
@@ -65,10 +79,16 @@ pub(crate) struct Gaps {
 struct State {
     /// No gap has a row of a running write. Scans share the list, so a change may copy it.
     list: Arc<GapList>,
-    /// Covers the most bytes that the list has had.
+    /// Each row of a running write is a changed row of its tally. Counts share the list.
+    tallies: Arc<TallyList>,
+    /// The largest timestamp of a count. A write that begins now commits above it (T9).
+    counted_at: Timestamp,
+    range_deletes_begun: u64,
+    range_deletes_ended: u64,
+    /// Covers the most bytes that both lists have had.
     share: Option<Share>,
-    /// The rows of the running writes.
-    writes: BTreeMap<u64, Vec<Bytes>>,
+    /// The rows of the running writes, each write with its floor (see [`Gaps::commit`]).
+    writes: BTreeMap<u64, (Vec<Bytes>, Timestamp)>,
     next_write: u64,
     /// How many running scans began at each position of the journal.
     scans: BTreeMap<u64, usize>,
@@ -78,7 +98,7 @@ struct State {
 /// The rows of the writes that have ended since the oldest running scan began.
 #[derive(Default)]
 struct Journal {
-    rows: VecDeque<Bytes>,
+    rows: VecDeque<(Bytes, Timestamp)>,
     /// The position of the first row.
     start: u64,
     bytes: usize,
@@ -89,16 +109,16 @@ impl Journal {
         self.start + self.rows.len() as u64
     }
 
-    fn push(&mut self, row: Bytes) {
-        self.bytes += size_of::<Bytes>() + row.len();
-        self.rows.push_back(row);
+    fn push(&mut self, row: Bytes, floor: Timestamp) {
+        self.bytes += size_of::<(Bytes, Timestamp)>() + row.len();
+        self.rows.push_back((row, floor));
     }
 
     /// Drops the rows before a position, and those above the bound.
     fn trim(&mut self, position: u64, max_bytes: usize) {
         while self.start < position || self.bytes > max_bytes {
-            let row = self.rows.pop_front().expect("a position and a byte belong to a row");
-            self.bytes -= size_of::<Bytes>() + row.len();
+            let (row, _) = self.rows.pop_front().expect("a position and a byte belong to a row");
+            self.bytes -= size_of::<(Bytes, Timestamp)>() + row.len();
             self.start += 1;
         }
         if self.rows.is_empty() {
@@ -108,10 +128,12 @@ impl Journal {
 }
 
 impl State {
-    /// The rows of the writes that have run at any time since a position; `None` if the journal has dropped some.
-    fn written_since(&self, position: u64) -> Option<impl Iterator<Item = &Bytes>> {
+    /// The rows of the writes that have run at any time since a position, with their floors; `None` if the journal has
+    /// dropped some.
+    fn written_since(&self, position: u64) -> Option<impl Iterator<Item = (&Bytes, Timestamp)>> {
         let ended = self.journal.rows.range(position.checked_sub(self.journal.start)? as usize..);
-        Some(ended.chain(self.writes.values().flatten()))
+        let running = self.writes.values().flat_map(|(rows, floor)| rows.iter().map(|row| (row, *floor)));
+        Some(ended.map(|(row, floor)| (row, *floor)).chain(running))
     }
 }
 
@@ -128,17 +150,28 @@ impl Gaps {
     }
 
     /// Takes rows out of all gaps, and keeps them out while the result lives. It must live until the write is applied
-    /// (G3).
+    /// (G3). For tallies they are changed rows (G6).
     pub(crate) fn write(self: &Arc<Self>, rows: Vec<Bytes>, store: SharedByGaps<'_>) -> RunningWrite {
+        self.commit(rows, Timestamp::MAX, store)
+    }
+
+    /// The same for a write that may commit locks, at `floor` or above. Other writes commit above max_ts (T9).
+    pub(crate) fn commit(
+        self: &Arc<Self>,
+        rows: Vec<Bytes>,
+        floor: Timestamp,
+        store: SharedByGaps<'_>,
+    ) -> RunningWrite {
         let mut state = self.state.lock();
         let cuts = rows.iter().any(|row| state.list.find(row).is_some());
         if cuts {
             rows.iter().for_each(|row| cut(&mut state.list, row));
         }
+        let changes = !state.tallies.is_empty() && state.change_tallies((&rows, floor), self.bounds, store);
         let number = state.next_write;
         state.next_write += 1;
-        state.writes.insert(number, rows);
-        if cuts {
+        state.writes.insert(number, (rows, floor));
+        if cuts || changes {
             // A row may be longer than the border that it replaces.
             self.take_room(state, store);
         }
@@ -146,9 +179,9 @@ impl Gaps {
     }
 
     /// Lets the share follow a list that has grown. In a full store the tenures with the oldest shares lose all their
-    /// gaps (G4).
+    /// gaps and tallies (G4).
     fn take_room(self: &Arc<Self>, mut state: MutexGuard<'_, State>, store: SharedByGaps<'_>) {
-        let bytes = (size_of::<Self>() + state.list.bytes()).next_multiple_of(SHARE_STEP_BYTES);
+        let bytes = (size_of::<Self>() + state.list.bytes() + state.tallies.bytes()).next_multiple_of(SHARE_STEP_BYTES);
         if state.share.is_some_and(|share| share.bytes >= bytes) {
             return;
         }
@@ -163,7 +196,9 @@ impl Gaps {
             // The owner may have got a new share meanwhile.
             if state.share.is_some_and(|share| share.number == number) {
                 store.metrics.gaps[GapEvent::Lost].inc_by(state.list.len() as u64);
+                store.metrics.gaps[GapEvent::Lost].inc_by(state.tallies.len() as u64);
                 state.list = Arc::default();
+                state.tallies = Arc::default();
                 state.share = None;
             }
         }
@@ -184,6 +219,12 @@ impl Gaps {
         let state = self.state.lock();
         [state.list.len(), state.writes.len() + state.scans.len(), state.journal.rows.len()]
     }
+
+    /// The keys of each tally.
+    #[cfg(test)]
+    pub(crate) fn tallies(&self) -> Vec<u64> {
+        self.state.lock().tallies.starting_at(&[]).iter().map(|tally| tally.keys).collect()
+    }
 }
 
 /// A write whose rows stay out of gaps.
@@ -195,9 +236,9 @@ pub(crate) struct RunningWrite {
 impl Drop for RunningWrite {
     fn drop(&mut self) {
         let mut state = self.gaps.state.lock();
-        let rows = state.writes.remove(&self.number).expect("a write ends once");
+        let (rows, floor) = state.writes.remove(&self.number).expect("a write ends once");
         if !state.scans.is_empty() {
-            rows.into_iter().for_each(|row| state.journal.push(row));
+            rows.into_iter().for_each(|row| state.journal.push(row, floor));
             state.journal.trim(0, self.gaps.bounds.max_journal_bytes);
         }
     }
@@ -211,7 +252,7 @@ pub(crate) struct Watch {
     /// The gaps from before the snapshot, until they have become `chains`. A later gap may rest on deletions that the
     /// snapshot lacks.
     known: Option<Arc<GapList>>,
-    chains: Vec<KeyRange>,
+    chains: Vec<Chain>,
     has_gaps: bool,
 }
 
@@ -227,11 +268,11 @@ impl Watch {
 
     /// The sorted ranges in which the snapshot has no lock, no value, and no delete above `at`. Each call must have the
     /// same `at`.
-    pub(crate) fn skippable(&mut self, at: Timestamp) -> &[KeyRange] {
+    pub(crate) fn skippable(&mut self, at: Timestamp) -> &[Chain] {
         if let Some(mut list) = self.known.take() {
             let state = self.gaps.state.lock();
             if let Some(written) = state.written_since(self.position) {
-                written.for_each(|row| cut(&mut list, row));
+                written.for_each(|(row, _)| cut(&mut list, row));
                 self.chains = list.chains(at, self.min_rows());
             }
         }
@@ -256,7 +297,7 @@ impl Watch {
         let Some(written) = state.written_since(self.position) else {
             return metrics.gaps[GapEvent::Lost].inc();
         };
-        written.for_each(|row| useful.cut(row));
+        written.for_each(|(row, _)| useful.cut(row));
         self.has_gaps = true;
         let list = Arc::make_mut(&mut state.list);
         for gap in useful {

@@ -1,11 +1,11 @@
-//! The memory budget for the gaps (cached ranges without a live key) of all leaders of a store (G4).
+//! The memory budget for the gaps and tallies (cached facts about ranges) of all leaders of a store (G4).
 
 use std::collections::BTreeMap;
 use std::sync::Weak;
 
 use super::Gaps;
 
-/// The shares of the tenures that have gaps. The share of an ended tenure stays until it is the oldest one.
+/// The shares of the tenures that have gaps or tallies. The share of an ended tenure stays until it is the oldest one.
 #[derive(Default)]
 pub(crate) struct GapRoom {
     /// Each share by its number, with its bytes. A share that grows gets a new number.

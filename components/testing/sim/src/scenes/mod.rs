@@ -15,6 +15,7 @@ mod actors;
 mod bad_tables;
 mod clients;
 mod collection;
+mod counts;
 mod discovery;
 mod expiry;
 mod faults;
@@ -112,6 +113,17 @@ pub const SCENES: &[Scene] = &[
     scene!(reads::locks_are_scanned),
     scene!(reads::a_scan_finds_a_gap_under_a_write),
     scene!(reads::a_backup_meets_a_lock),
+    scene!(counts::a_key_comes_between_counted_keys),
+    scene!(counts::a_count_passes_a_deleted_key),
+    scene!(counts::counts_meet_commits),
+    scene!(counts::a_tally_is_left_under_a_write),
+    scene!(counts::a_count_lies_before_a_version),
+    scene!(counts::a_counted_range_has_a_lock),
+    scene!(counts::a_counted_key_is_swept),
+    scene!(counts::a_count_is_overtaken),
+    scene!(counts::a_counted_range_is_deleted),
+    scene!(counts::a_counted_range_is_validated),
+    scene!(counts::a_follower_counts),
     scene!(replicas::a_follower_reads_beside_commits),
     scene!(replicas::a_follower_applies_a_sweep),
     scene!(replicas::a_follower_misses_an_absorb),

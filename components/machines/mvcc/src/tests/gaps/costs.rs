@@ -17,14 +17,14 @@ impl Tenure {
         tenure
     }
 
-    fn commit(&mut self, op: Op, numbers: impl IntoIterator<Item = u64>) {
+    pub(super) fn commit(&mut self, op: Op, numbers: impl IntoIterator<Item = u64>) {
         let start_ts = self.timestamp();
         let (answer, _) = self.serve(one_phase(prewrite(mutations(op, numbers), start_ts)));
         assert_eq!(PrewriteRequest::response(answer).unwrap().errors, []);
     }
 
     /// The keys and the steps of a scan at a new timestamp.
-    fn scan_now(&mut self, limit: u32, reverse: bool) -> (Vec<u64>, usize) {
+    pub(super) fn scan_now(&mut self, limit: u32, reverse: bool) -> (Vec<u64>, usize) {
         let version = self.timestamp();
         numbers(self.serve(scan(version, limit, reverse)))
     }

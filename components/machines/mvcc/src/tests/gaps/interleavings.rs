@@ -1,8 +1,10 @@
-//! Requests whose stages interleave at random. Each read has a twin without gaps on the same snapshot, and must answer
-//! as the twin does.
+//! Requests whose stages interleave at random. Each read has a twin without gaps and tallies on the same snapshot, and
+//! must answer as the twin does.
 
 use layer::latches::{Granted, Latches, Ticket};
-use proto::kvrpcpb::{BatchRollbackRequest, DeleteRangeRequest, IsolationLevel};
+use proto::kvrpcpb::{
+    BatchRollbackRequest, DeleteRangeRequest, IsolationLevel, PessimisticLockRequest, ResolveLockRequest,
+};
 use proto::txn::RegionGcRequest;
 use types::seed::Rng;
 
@@ -35,6 +37,8 @@ struct Task {
 struct World {
     tenure: Tenure,
     rng: Rng,
+    /// Whether most scans count, and most writes put.
+    is_counted: bool,
     latches: Latches<Task>,
     /// The requests that wait for no latch.
     tasks: Vec<Task>,
@@ -56,6 +60,28 @@ impl World {
 
     fn request(&mut self) -> Request {
         match self.rng.below(32) {
+            0..=10 if self.is_counted => {
+                // Later commits in two phases may lie below an invented timestamp (T11).
+                let version = self.read_timestamp() + if self.rng.one_in(20) { 100 } else { 0 };
+                let skip = if self.rng.one_in(4) { 1 + self.rng.below(6) as u32 } else { 100 };
+                ScanRequest { skip, start_key: self.key(), end_key: self.key(), ..scan(version, 100, false) }.into()
+            }
+            11 if self.is_counted => {
+                let start_version = self.tenure.timestamp();
+                let mutations = mutations(Op::PessimisticLock, [self.rng.below(KEYS)]);
+                self.open.push(start_version);
+                PessimisticLockRequest {
+                    primary_lock: mutations[0].key.clone(),
+                    mutations,
+                    start_version,
+                    for_update_ts: start_version,
+                    // Such a lock stays in memory (T31).
+                    min_commit_ts: if self.rng.one_in(2) { start_version + 1 } else { 0 },
+                    wait_timeout: -1,
+                    ..Default::default()
+                }
+                .into()
+            }
             0..=12 => {
                 let version = if self.rng.one_in(10) { MAX } else { self.read_timestamp() };
                 let level = if self.rng.one_in(8) { IsolationLevel::RcCheckTs } else { IsolationLevel::Si };
@@ -80,12 +106,15 @@ impl World {
                 let commit_version = self.tenure.timestamp().max(least);
                 if self.rng.one_in(4) {
                     BatchRollbackRequest { start_version, keys, ..Default::default() }.into()
+                } else if self.is_counted && self.rng.one_in(3) {
+                    ResolveLockRequest { start_version, keys, commit_version, ..Default::default() }.into()
                 } else {
                     CommitRequest { start_version, keys, commit_version, ..Default::default() }.into()
                 }
             }
             _ => {
                 let op = [Op::Put, Op::Put, Op::Del, Op::Del, Op::Del, Op::Del, Op::Lock][self.rng.below(7) as usize];
+                let op = if self.is_counted && self.rng.one_in(2) { Op::Put } else { op };
                 let first = self.rng.below(KEYS);
                 let count = if op == Op::Del { 1 + self.rng.below(4) } else { 1 };
                 let start_ts = self.tenure.timestamp();
@@ -100,9 +129,9 @@ impl World {
         self.tasks.extend(granted.into_iter().map(|(task, ticket)| Task { ticket, stage: Stage::Snapshot, ..task }));
     }
 
-    /// Declares a read once more, while the tenure seems to have no gaps.
+    /// Declares a read once more, while the tenure seems to have no gaps and no tallies.
     fn twin(&mut self, request: &Request) -> Running {
-        let none = Arc::new(Gaps::new(GapBounds { min_rows: u64::MAX, ..GapBounds::default() }));
+        let none = Arc::new(Gaps::new(GapBounds { min_rows: u64::MAX, tally_keys: 0, ..GapBounds::default() }));
         let gaps = std::mem::replace(&mut self.tenure.memory.gaps, none);
         let mut twin = Running::new(request.clone());
         self.tenure.declare(&mut twin);
@@ -159,7 +188,11 @@ impl World {
             _ => false,
         };
         if let Some(expected) = task.expected.filter(|_| !is_too_old) {
-            assert_eq!(answer, expected, "seed {seed}: {request:?}");
+            if matches!(&request, Request::Scan(scan) if scan.skip > 0) {
+                assert_eq!(counted(&answer), counted(&expected), "seed {seed}: {request:?}");
+            } else {
+                assert_eq!(answer, expected, "seed {seed}: {request:?}");
+            }
         }
         let ended = match (request, answer) {
             (Request::Prewrite(request), Answer::Prewrite(answer))
@@ -168,7 +201,12 @@ impl World {
                 let keys = request.mutations.into_iter().map(|mutation| mutation.key).collect();
                 return self.prewritten.push((request.start_version, keys, answer.min_commit_ts));
             }
+            // The commit of such a lock only removes it.
+            (Request::PessimisticLock(request), _) => {
+                return self.prewritten.push((request.start_version, vec![request.primary_lock], 0));
+            }
             (Request::Prewrite(request), _) => request.start_version,
+            (Request::ResolveLock(request), _) => request.start_version,
             (Request::Commit(request), _) => request.start_version,
             (Request::BatchRollback(request), _) => request.start_version,
             _ => return,
@@ -177,43 +215,60 @@ impl World {
     }
 }
 
+/// What a client takes from the answer of a count: the keys before the first lock, and the pairs from that lock on.
+fn counted(answer: &Answer) -> (usize, &[kvrpcpb::KvPair]) {
+    let Answer::Scan(response) = answer else { panic!("{answer:?} answers a scan") };
+    let read = response.pairs.iter().take_while(|pair| pair.error.is_none()).count();
+    (response.skipped as usize + read, &response.pairs[read..])
+}
+
+/// Runs random requests under random bounds. Gives the tenure, for its metrics.
+fn run(seed: u64, is_counted: bool) -> Tenure {
+    let mut rng = Rng::new(seed);
+    let max_journal_bytes = [100, 10_000][rng.below(2) as usize];
+    let bounds = GapBounds {
+        min_rows: 1 + rng.below(3),
+        max_gaps: 1 + rng.below(8) as usize,
+        max_journal_bytes,
+        tally_keys: 1 + rng.below(4),
+        max_changed_rows: 1 + rng.below(6) as usize,
+        ..GapBounds::default()
+    };
+    let most_tasks = 2 + rng.below(5) as usize;
+    let (latches, tasks, open, prewritten) = Default::default();
+    let mut world = World { tenure: Tenure::new(bounds), rng, is_counted, latches, tasks, open, prewritten };
+    let mut requests = 0..300;
+    while !requests.is_empty() || !world.tasks.is_empty() {
+        if world.tasks.len() < most_tasks && !requests.is_empty() {
+            requests.start += 1;
+            let running = Running::new(world.request());
+            world.tasks.push(Task { running, stage: Stage::Declare, ticket: None, twin: None, expected: None });
+        }
+        world.advance(seed);
+        let [gaps, _, journal] = world.tenure.memory.gaps.counts();
+        assert!(gaps <= bounds.max_gaps && journal * size_of::<Bytes>() <= max_journal_bytes, "seed {seed}");
+    }
+    assert_eq!(world.tenure.memory.gaps.counts()[1..], [0, 0], "seed {seed}");
+    world.tenure
+}
+
+const EVENTS: [GapEvent; 3] = [GapEvent::Found, GapEvent::Skipped, GapEvent::Lost];
+
 #[test]
 fn gaps_change_no_answer() {
+    let tenures: Vec<_> = (0..24).map(|seed| run(seed, false)).collect();
+    let events = EVENTS.map(|event| tenures.iter().map(|tenure| tenure.events(event)).sum::<u64>());
+    assert!(events.iter().all(|sum| *sum > 100), "found, skipped, lost: {events:?}");
+}
+
+#[test]
+fn tallies_change_no_count() {
     let mut events = [0; 3];
-    for seed in 0..24 {
-        let mut rng = Rng::new(seed);
-        let max_journal_bytes = [100, 10_000][rng.below(2) as usize];
-        let bounds = GapBounds {
-            min_rows: 1 + rng.below(3),
-            max_gaps: 1 + rng.below(8) as usize,
-            max_journal_bytes,
-            ..GapBounds::default()
-        };
-        let most_tasks = 2 + rng.below(5) as usize;
-        let tenure = Tenure::new(bounds);
-        let mut world = World {
-            tenure,
-            rng,
-            latches: Latches::default(),
-            tasks: Vec::new(),
-            open: Vec::new(),
-            prewritten: Vec::new(),
-        };
-        let mut requests = 0..300;
-        while !requests.is_empty() || !world.tasks.is_empty() {
-            if world.tasks.len() < most_tasks && !requests.is_empty() {
-                requests.start += 1;
-                let running = Running::new(world.request());
-                world.tasks.push(Task { running, stage: Stage::Declare, ticket: None, twin: None, expected: None });
-            }
-            world.advance(seed);
-            let [gaps, _, journal] = world.tenure.memory.gaps.counts();
-            assert!(gaps <= bounds.max_gaps && journal * size_of::<Bytes>() <= max_journal_bytes, "seed {seed}");
-        }
-        assert_eq!(world.tenure.memory.gaps.counts()[1..], [0, 0], "seed {seed}");
-        for (sum, event) in events.iter_mut().zip([GapEvent::Found, GapEvent::Skipped, GapEvent::Lost]) {
-            *sum += world.tenure.events(event);
+    for seed in 0..80 {
+        let tenure = run(seed, true);
+        for (sum, event) in events.iter_mut().zip(EVENTS) {
+            *sum += tenure.mvcc().metrics().gaps[event].get();
         }
     }
-    assert!(events.iter().all(|sum| *sum > 100), "found, skipped, lost: {events:?}");
+    assert!(events.iter().all(|sum| *sum > 500), "found, skipped, lost: {events:?}");
 }

@@ -1,6 +1,7 @@
-//! Gaps (G1 to G4), in a tenure whose requests the test moves stage by stage.
+//! Gaps and tallies (G1 to G6), in a tenure whose requests the test moves stage by stage.
 
 mod costs;
+mod counts;
 mod interleavings;
 
 use engine::{StateBatch, StateRead};

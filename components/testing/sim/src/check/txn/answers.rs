@@ -262,8 +262,10 @@ fn check_count(
         .map(|first| KeyRange::new(first.clone(), std::mem::replace(&mut counted.end, first)));
     let at = Timestamp(scan.version);
     let has_value = |key: &&Bytes| history.visible(key, at).is_some_and(|write| write.value.is_some());
-    let count = history.keys(&counted).filter(has_value).count();
-    require(count == got.skipped as usize, || {
+    let count = history.keys(&counted).filter(|key| history.covers(key)).filter(has_value).count();
+    // The history does not know the keys in the range of a range delete.
+    let most = if history.covers_all(&counted) { count } else { usize::MAX };
+    require((count..=most).contains(&(got.skipped as usize)), || {
         format!("a scan at {at} counts {} of {count} keys in {counted:?}", got.skipped)
     })?;
     history.mark_read(&counted, &BTreeSet::new(), at);

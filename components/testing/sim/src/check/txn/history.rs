@@ -105,6 +105,11 @@ impl History {
         !self.destroyed.iter().any(|range| range.contains(key))
     }
 
+    /// The same for each key of a range.
+    pub(super) fn covers_all(&self, range: &KeyRange) -> bool {
+        !self.destroyed.iter().any(|destroyed| destroyed.overlaps(range))
+    }
+
     /// The keys of a range that have a history.
     pub(super) fn keys<'a>(&'a self, range: &'a KeyRange) -> impl Iterator<Item = &'a Bytes> {
         self.rows.range(range.start.clone()..).map(|(key, _)| key).take_while(|key| range.is_below_end(key))

@@ -92,6 +92,9 @@ impl User {
             } else if is_working {
                 self.rest(self.mix().rest).await;
                 _ = self.or_give_up(Box::pin(self.run(self.pick(&self.mix().jobs)))).await;
+                if self.one_in(4) {
+                    _ = self.or_give_up(Box::pin(self.count())).await;
+                }
             } else {
                 return;
             }
@@ -197,6 +200,27 @@ impl User {
             2 => snapshot.scan_back(span(job), NO_LIMIT).await.map(drop),
             _ => snapshot.scan(span(job), NO_LIMIT).await.map(drop),
         }
+    }
+
+    /// Counts the keys of one workload or of several, now or a little earlier. The checkers judge each store's answer,
+    /// and now and then a scan judges their sum.
+    async fn count(&self) -> Result<(), Error> {
+        let job = self.pick(&self.mix().jobs);
+        let mut range = span(if Job::WRITERS.contains(&job) { job } else { Job::Blind });
+        if self.one_in(3) {
+            range.start = span(Job::Transfer).start;
+        }
+        let snapshot = self.client.snapshot(self.client.timestamp().await?).at_replica(self.reads_at_replica());
+        if self.one_in(4) {
+            self.rest(Duration::from_millis(200)).await;
+        }
+        let count = snapshot.count(range.clone()).await?;
+        // A range delete changes the past too.
+        if job != Job::Doom && self.one_in(4) {
+            let pairs = snapshot.scan(range, NO_LIMIT).await?;
+            assert_eq!(count, pairs.len() as u64, "a count equals a scan at {}", snapshot.timestamp());
+        }
+        Ok(())
     }
 
     /// Reads so far ahead of the oracle that the gate waits, or so far that the gate refuses (T11).

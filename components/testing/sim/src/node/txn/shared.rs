@@ -63,6 +63,8 @@ pub(crate) struct State {
     pub(crate) watchers: WatcherState,
     /// What a scene does to each handover.
     pub(crate) handover_fault: Option<HandoverFault>,
+    /// A scene lets the scans at this timestamp rest after their snapshot.
+    pub(crate) held_scan: Option<u64>,
     /// A scene delays the first store's questions for timestamps, and their answers, by so much.
     pub(crate) oracle_delays: Option<[Duration; 2]>,
     /// The range of each region that has had a tenure, by its id and version.

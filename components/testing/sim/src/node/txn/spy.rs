@@ -19,8 +19,16 @@ use crate::observation::Event;
 /// The steps of a request's first slice, as `layer` counts them.
 const FIRST_SLICE: u64 = 1024;
 
-/// Simulated data have few dead rows. So one is a gap, and a few gaps or writes reach the bounds (G4).
-const GAP_BOUNDS: GapBounds = GapBounds { min_rows: 1, max_gaps: 3, max_journal_bytes: 256, max_store_bytes: 8 << 10 };
+/// Simulated data have few dead rows. So one is a gap, two keys are a tally, and a few gaps or writes reach the bounds
+/// (G4, G6).
+const GAP_BOUNDS: GapBounds = GapBounds {
+    min_rows: 1,
+    max_gaps: 3,
+    max_journal_bytes: 256,
+    max_store_bytes: 8 << 10,
+    tally_keys: 2,
+    max_changed_rows: 3,
+};
 
 #[derive(Clone)]
 pub(super) struct Spy {
@@ -61,9 +69,14 @@ impl Spy {
         if turn.is_long() || !dice.one_in(6) {
             return Ok(());
         }
-        let mut cursor = turn.iter(ColumnFamily::Lock, IterRange::new(KeyRange::new("a", "a")))?;
-        (dice.below(8)..FIRST_SLICE).try_for_each(|_| cursor.seek_to_first())
+        spend(turn, FIRST_SLICE - dice.below(8))
     }
+}
+
+/// Takes steps of a slice, and reads nothing.
+fn spend(turn: &Turn<'_>, steps: u64) -> Result<(), ReadError> {
+    let mut cursor = turn.iter(ColumnFamily::Lock, IterRange::new(KeyRange::new("a", "a")))?;
+    (0..steps).try_for_each(|_| cursor.seek_to_first())
 }
 
 impl Layer for Spy {
@@ -141,6 +154,13 @@ impl Layer for Spy {
         let is_write = matches!(progress.declared, Some(Access::Write { .. }));
         if is_write && !turn.is_long() && self.dice.lock().one_in(self.shared.mix.late_writes_one_in) {
             return Ok(Step::More);
+        }
+        // The first slice of a held scan checks its timestamp, and reads nothing.
+        if matches!(request, Request::Scan(scan) if Some(scan.version) == self.shared.state.lock().held_scan) {
+            if turn.is_long() {
+                return Ok(Step::More);
+            }
+            spend(turn, FIRST_SLICE)?;
         }
         self.shorten_slice(turn)?;
         let step = self.mvcc.evaluate(&memory.inner, request, &mut progress.inner, turn)?;

@@ -1,0 +1,243 @@
+//! The first part of a scan that only counts keys: it adds up the known tallies, reads the rows between them, and
+//! leaves new tallies (G5).
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use layer::ReadError;
+use observe::metrics::txn::GapEvent;
+use proto::kvrpcpb::{IsolationLevel, ScanRequest};
+use types::{KeyRange, Timestamp, planted};
+
+use super::access::scan_range;
+use super::read::{Meaning, Reader};
+use super::walk::{Direction, NO_ROWS, Query, Row, Walk};
+use crate::context::Context;
+use crate::gaps::{Tally, TallyWatch};
+use crate::history;
+use crate::record::Lock;
+use crate::tenure::Memory;
+use crate::versions::{Version, plain};
+
+/// What a count keeps between its slices.
+pub(super) struct Count {
+    watch: TallyWatch,
+    range: KeyRange,
+    /// Whether the history point counts for all keys of the range (E15).
+    is_kept: bool,
+    /// The most keys to read.
+    max_read: u64,
+    /// The keys that were read, and those that tallies have given.
+    pub(super) read: u64,
+    pub(super) tallied: u64,
+    /// The tally of the last keys, which may still grow.
+    open: Option<(Arc<Tally>, Source)>,
+    /// The new tallies of this slice.
+    found: Vec<Arc<Tally>>,
+    is_over: bool,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Source {
+    /// All rows were read.
+    Rows,
+    /// The tenure has this tally.
+    Known,
+    /// A known tally was corrected, or joined with its neighbour.
+    Renewed,
+}
+
+impl Count {
+    /// `None` unless a scan counts, forward and on a snapshot that later commits cannot change (T9). Must be called
+    /// after max_ts is raised, and before the snapshot.
+    pub(super) fn of(memory: &Memory, request: &ScanRequest) -> Option<Box<Self>> {
+        let at = Timestamp(request.version);
+        let is_isolated = || request.context.as_ref().is_none_or(|sent| sent.isolation_level() == IsolationLevel::Si);
+        if request.skip == 0 || request.limit == 0 || request.reverse || !at.is_finite() || !is_isolated() {
+            return None;
+        }
+        Some(Box::new(Self {
+            watch: memory.gaps.watch_tallies(at)?,
+            range: scan_range(request),
+            is_kept: history::encloses(&request.start_key, &request.end_key),
+            max_read: request.skip.into(),
+            read: 0,
+            tallied: 0,
+            open: None,
+            found: Vec::new(),
+            is_over: false,
+        }))
+    }
+
+    /// Counts keys off the start of `rest`: up to its end, to a lock that matters to the reader, or to the most keys.
+    /// False if the slice is over first.
+    pub(super) fn run(
+        &mut self,
+        context: Context<'_>,
+        reader: &Reader<'_>,
+        walk: &mut Walk,
+        rest: &mut KeyRange,
+    ) -> Result<bool, ReadError> {
+        let known = self.watch.known();
+        while !self.is_over && !context.turn.is_slice_over() {
+            if rest.is_empty() || self.read >= self.max_read {
+                self.is_over = true;
+                break;
+            }
+            let mut ahead =
+                known.starting_at(&rest.start).iter().take_while(|tally| rest.encloses(&tally.range)).peekable();
+            let here = ahead.next_if(|tally| tally.range.start == rest.start);
+            let end = ahead.next().map_or(&rest.end, |next| &next.range.start).clone();
+            *rest = match here.map(|tally| self.correct(context, reader, tally)).transpose()?.flatten() {
+                Some((tally, source)) => {
+                    let behind = behind(rest, &tally.range.end);
+                    context.mvcc.metrics().gaps[GapEvent::Skipped].inc();
+                    self.take(tally, source, reader.at);
+                    behind
+                }
+                None => self.read_chunk(context, reader, walk, rest, end)?,
+            };
+        }
+        if self.is_over {
+            self.close();
+        }
+        // After each slice, so even a count that times out helps the next one.
+        self.watch.leave(std::mem::take(&mut self.found), context.mvcc.shared_by_gaps());
+        Ok(self.is_over)
+    }
+
+    /// A known tally at the reader's timestamp. `None` if its range must be read.
+    fn correct(
+        &self,
+        context: Context<'_>,
+        reader: &Reader<'_>,
+        known: &Arc<Tally>,
+    ) -> Result<Option<(Arc<Tally>, Source)>, ReadError> {
+        let is_too_new = known.newest > reader.at && !planted!("tally-for-older-reader");
+        // A count whose range ends inside of a tally reads that part. So a tally that has grown is divided.
+        if is_too_new || known.keys > 2 * self.watch.bounds().tally_keys {
+            return Ok(None);
+        }
+        if known.changed.is_empty() {
+            return Ok(Some((Arc::clone(known), Source::Known)));
+        }
+        // The correction is a read at the tally's timestamp, so T18 holds for it: a check after the snapshot.
+        if known.at < history::oldest(context.mvcc.safe_points(), self.is_kept) && !planted!("tally-below-safe-point") {
+            return Ok(None);
+        }
+        let versions = context.versions();
+        let mut tally = Tally { at: reader.at, changed: Vec::new(), range: known.range.clone(), ..**known };
+        for row in &known.changed {
+            let lock = context.lock(row)?;
+            if matters(reader, row, lock.as_ref())? && !planted!("tally-passes-lock") {
+                return Ok(None);
+            }
+            let (last, _) = versions.newest(row)?;
+            let is_above = |at| last.as_ref().is_some_and(|version| version.commit_ts > at);
+            let visible = |at| if is_above(at) { versions.visible(row, at) } else { Ok(last.clone()) };
+            let (before, now) = (visible(known.at)?, visible(reader.at)?);
+            planted!("tally-knows-only-its-rows", now = now.filter(|_| before.is_some()));
+            let keys = |version: &Option<Version>| u64::from(version.as_ref().is_some_and(Version::has_value));
+            let Some(sum) = (tally.keys + keys(&now)).checked_sub(keys(&before)) else { return Ok(None) };
+            tally.keys = sum;
+            tally.newest = now.map_or(tally.newest, |version| version.commit_ts.max(tally.newest));
+            if lock.is_some() || is_above(reader.at) {
+                tally.change(row);
+            }
+        }
+        Ok(Some((Arc::new(tally), Source::Renewed)))
+    }
+
+    /// Adds a tally to the count. Small neighbours become one, or the tallies of deleted keys would pile up.
+    fn take(&mut self, tally: Arc<Tally>, source: Source, at: Timestamp) {
+        self.tallied += tally.keys;
+        let size = self.watch.bounds().tally_keys;
+        if let Some((open, source)) = self.open.as_mut().filter(|(open, _)| open.keys + tally.keys <= size) {
+            let open = Arc::make_mut(open);
+            open.range.end = tally.range.end.clone();
+            open.keys += tally.keys;
+            open.at = at;
+            open.newest = open.newest.max(tally.newest);
+            open.changed.extend_from_slice(&tally.changed);
+            *source = Source::Renewed;
+        } else {
+            self.close();
+            self.open = Some((tally, source));
+        }
+    }
+
+    /// Reads rows from the start of `rest`, at most up to `end`, and until their tally is full. Gives the new rest.
+    fn read_chunk(
+        &mut self,
+        context: Context<'_>,
+        reader: &Reader<'_>,
+        walk: &mut Walk,
+        rest: &KeyRange,
+        end: Bytes,
+    ) -> Result<KeyRange, ReadError> {
+        let size = self.watch.bounds().tally_keys;
+        if self.open.as_ref().is_some_and(|(open, source)| *source != Source::Rows || open.keys >= size) {
+            self.close();
+        }
+        let missing = size - self.open.as_ref().map_or(0, |(open, _)| open.keys);
+        let values = Some(missing.min(self.max_read - self.read) as usize);
+        let query = Query { direction: Direction::Forward, at: reader.at, changed_after: reader.at, values };
+        let mut part = KeyRange::new(rest.start.clone(), end);
+        let chunk = walk.next(context, &part, query)?;
+        if !chunk.rest.is_empty() {
+            part.end = chunk.rest.start;
+        }
+        let mut keys = 0;
+        let mut changed = if planted!("tally-forgets-newer-rows") { Vec::new() } else { chunk.newer };
+        for Row { row, version, lock } in chunk.rows {
+            if matters(reader, &row, lock.as_ref())? {
+                part.end = row;
+                self.is_over = true;
+                break;
+            }
+            keys += u64::from(version.is_some());
+            changed.extend(lock.filter(|_| !planted!("tally-forgets-locked-rows")).map(|_| row));
+        }
+        self.read += keys;
+        if !part.is_empty() {
+            let new =
+                || Tally { range: part.clone(), keys: 0, at: reader.at, newest: chunk.newest, changed: Vec::new() };
+            let open = Arc::make_mut(&mut self.open.get_or_insert_with(|| (Arc::new(new()), Source::Rows)).0);
+            // A copy: a row shares the buffer of its chunk.
+            open.range.end = Bytes::copy_from_slice(&part.end);
+            open.keys += keys;
+            open.newest = open.newest.max(chunk.newest);
+            // One row above the bound suffices to refuse the tally.
+            let room = (self.watch.bounds().max_changed_rows + 1).saturating_sub(open.changed.len());
+            changed.retain(|row| part.contains(row));
+            changed.sort();
+            changed.dedup();
+            changed.iter().take(room).for_each(|row| open.change(row));
+        }
+        Ok(behind(rest, &part.end))
+    }
+
+    /// Ends the open tally. A few keys at an end of the range become none: they would replace the tally that reaches
+    /// across that end, and small ranges need none.
+    fn close(&mut self) {
+        let Some((tally, source)) = self.open.take() else { return };
+        let is_edge = tally.range.start == self.range.start || tally.range.end == self.range.end;
+        let is_new = match source {
+            Source::Rows => !is_edge || tally.keys >= self.watch.bounds().tally_keys,
+            Source::Known => false,
+            Source::Renewed => true,
+        };
+        self.found.extend(is_new.then_some(tally));
+    }
+}
+
+/// Whether a row's lock blocks the reader, or is its newest version.
+fn matters(reader: &Reader<'_>, row: &[u8], lock: Option<&Lock>) -> Result<bool, ReadError> {
+    let Some(lock) = lock else { return Ok(false) };
+    Ok(!matches!(reader.meaning(&plain(row)?, lock), Meaning::Nothing))
+}
+
+/// The part of a range from the end of its first part on.
+fn behind(range: &KeyRange, end: &Bytes) -> KeyRange {
+    if end.is_empty() { NO_ROWS } else { KeyRange::new(end.clone(), range.end.clone()) }
+}
