@@ -34,13 +34,13 @@ labels! {
 }
 
 labels! {
-    /// What has happened to a gap: a range of deleted keys that a region's leader remembers.
+    /// What has happened to a range that a region's leader remembers: a gap of deleted keys, or a tally of a count.
     GapEvent: "type" {
         /// A scan has passed its keys.
         Found = "found",
         /// A scan has skipped it.
         Skipped = "skipped",
-        /// The region has too many gaps, or too many writes have come during the scan.
+        /// A bound has dropped it, or too many writes have come.
         Lost = "lost",
     }
 }
@@ -94,6 +94,8 @@ metric_set! {
             durations("txn_lock_wait_duration_seconds", "How long requests have waited for a lock.");
         pub gaps: ByLabel<GapEvent, IntCounter> =
             counters("txn_gaps_total", "Ranges of deleted keys that scans have found or skipped, or that a bound has dropped.");
+        pub tallies: ByLabel<GapEvent, IntCounter> =
+            counters("txn_tallies_total", "Remembered counts of ranges that were found, skipped, or lost to writes and bounds. A lost one is read again.");
         pub lock_memory_full: ByLabel<LockMemory, IntCounter> =
             counters("txn_lock_memory_full_total", "Times that the memory for locks was full, so that requests took a slower path.");
         pub lost_locks: IntCounter =

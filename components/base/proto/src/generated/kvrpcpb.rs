@@ -436,7 +436,8 @@ pub struct ScanRequest {
     /// Ours alone: each pair names its commit timestamp. Stores of release 0.2 skip the field, and answer 0.
     #[prost(bool, tag = "1001")]
     pub need_commit_ts: bool,
-    /// Ours alone: up to so many pairs before the first lock are only counted. Stores of release 0.3 skip none.
+    /// Ours alone: up to so many pairs before the first lock are only counted. Those whose count the leader remembers
+    /// come on top. With `max_bytes`, one pair may then fill the page. Stores of release 0.3 skip none.
     #[prost(uint32, tag = "1002")]
     pub skip: u32,
     /// Ours alone: the page ends with the pair that reaches so many bytes; 0 for no bound. Stores of release 0.3 fill it.

@@ -91,7 +91,7 @@ impl Count {
             *rest = match here.map(|tally| self.correct(context, reader, tally)).transpose()?.flatten() {
                 Some((tally, source)) => {
                     let behind = behind(rest, &tally.range.end);
-                    context.mvcc.metrics().gaps[GapEvent::Skipped].inc();
+                    context.mvcc.metrics().tallies[GapEvent::Skipped].inc();
                     self.take(tally, source, reader.at);
                     behind
                 }

@@ -196,7 +196,7 @@ impl Gaps {
             // The owner may have got a new share meanwhile.
             if state.share.is_some_and(|share| share.number == number) {
                 store.metrics.gaps[GapEvent::Lost].inc_by(state.list.len() as u64);
-                store.metrics.gaps[GapEvent::Lost].inc_by(state.tallies.len() as u64);
+                store.metrics.tallies[GapEvent::Lost].inc_by(state.tallies.len() as u64);
                 state.list = Arc::default();
                 state.tallies = Arc::default();
                 state.share = None;

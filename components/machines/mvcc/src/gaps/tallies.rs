@@ -122,7 +122,7 @@ impl State {
         for row in rows.iter().filter(|_| !planted!("tally-outlives-write")) {
             has_changed |= self.tallies.note(row, floor, self.counted_at, bounds);
         }
-        store.metrics.gaps[GapEvent::Lost].inc_by((before - self.tallies.len()) as u64);
+        store.metrics.tallies[GapEvent::Lost].inc_by((before - self.tallies.len()) as u64);
         has_changed
     }
 }
@@ -134,7 +134,7 @@ impl Gaps {
         state.range_deletes_begun += 1;
         if !range.is_empty() && !planted!("tally-outlives-range-delete") {
             let places = state.tallies.overlapped(range);
-            store.metrics.gaps[GapEvent::Lost].inc_by(places.len() as u64);
+            store.metrics.tallies[GapEvent::Lost].inc_by(places.len() as u64);
             Arc::make_mut(&mut state.tallies).replace(places, None);
         }
         RunningRangeDelete(Arc::clone(self))
@@ -204,10 +204,10 @@ impl TallyWatch {
         let mut state = gaps.state.lock();
         let list = Arc::new(list);
         let list = if planted!("tally-misses-running-write") { list } else { self.catch_up(list, &state) };
-        store.metrics.gaps[GapEvent::Lost].inc_by((count - list.len()) as u64);
+        store.metrics.tallies[GapEvent::Lost].inc_by((count - list.len()) as u64);
         for tally in &list.tallies {
             let is_kept = Arc::make_mut(&mut state.tallies).insert(Arc::clone(tally));
-            store.metrics.gaps[GapEvent::Found].inc_by(is_kept.into());
+            store.metrics.tallies[GapEvent::Found].inc_by(is_kept.into());
         }
         gaps.take_room(state, store);
     }

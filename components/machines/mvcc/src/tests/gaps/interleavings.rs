@@ -267,8 +267,8 @@ fn tallies_change_no_count() {
     for seed in 0..80 {
         let tenure = run(seed, true);
         for (sum, event) in events.iter_mut().zip(EVENTS) {
-            *sum += tenure.mvcc().metrics().gaps[event].get();
+            *sum += tenure.mvcc().metrics().tallies[event].get();
         }
     }
-    assert!(events.iter().all(|sum| *sum > 500), "found, skipped, lost: {events:?}");
+    assert!(events.iter().all(|sum| *sum > 100), "found, skipped, lost: {events:?}");
 }
