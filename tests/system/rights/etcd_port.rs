@@ -153,7 +153,7 @@ pub(super) async fn set_up(gateway: &Endpoint) {
     insist("auth/enable").await;
 }
 
-/// Lease 1 has no owner, 2 and 3 are root's, and 4 is the user's. Lease 2 stays empty.
+/// Lease 1 has no owner, 2 and 3 are root's, and 4 is the user's. Lease 2 ends up empty.
 async fn leases_have_owners(root: &Endpoint, app: &Endpoint) {
     let lease = |id: i64| json!({ "ID": id, "TTL": 600 });
     for (owner, id) in [(root, 2), (root, 3), (app, 4)] {
@@ -163,6 +163,9 @@ async fn leases_have_owners(root: &Endpoint, app: &Endpoint) {
     assert_eq!(passes(root, "lease/leases", json!({})).await["leases"].as_array().unwrap().len(), 4);
     passes(app, "lease/keepalive", lease(1)).await;
     fails(app, "lease/keepalive", lease(2), DENIED).await;
+    // The lease's list still names this key.
+    passes(root, "kv/put", with(key("a/3"), "lease", 2)).await;
+    passes(root, "kv/put", key("a/3")).await;
     fails(app, "lease/revoke", lease(2), DENIED).await;
 
     passes(root, "kv/put", with(key("a/3"), "lease", 3)).await;

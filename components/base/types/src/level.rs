@@ -6,5 +6,7 @@ pub const HISTORY: u32 = 1;
 pub const RIGHTS: u32 = 1;
 /// A damaged store rebuilds itself (H5).
 pub const REBUILD: u32 = 2;
+/// Each revoke knows tickets, and each leader takes seals (X16).
+pub const TICKETS: u32 = 2;
 /// The level of this program.
 pub const NEWEST: u32 = REBUILD;

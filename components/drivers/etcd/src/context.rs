@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,7 +15,7 @@ use observe::metrics::etcd::EtcdMetrics;
 use parking_lot::Mutex;
 use proto::etcdserverpb::ResponseHeader;
 use txn::{Client, Leases, Snapshot, TxnOptions};
-use types::{ClusterId, KeyRange, StoreId, Timestamp};
+use types::{ClusterId, KeyRange, StoreId, Timestamp, level};
 
 use crate::error::Error;
 use crate::records::{self, COMPACTED, LEASES};
@@ -49,11 +50,18 @@ pub struct Config {
     pub ring_bytes: usize,
     /// Whether a `serializable` Range may be stale, and reads at the nearest replica (E4).
     pub has_local_reads: bool,
-    /// How often the front moves the history point (E15). It must be well below the life time of old versions.
+    /// How often the front moves the history point (E15), and sweeps the lists of leases (X19). It must be well below
+    /// the life time of old versions.
     pub history_period: Duration,
+    /// The level that the cluster is known to have reached (C17).
+    pub level: Arc<AtomicU32>,
 }
 
 impl Config {
+    pub(crate) fn has_tickets(&self) -> bool {
+        self.level.load(Ordering::Relaxed) >= level::TICKETS
+    }
+
     /// The most memory for the events of one revision. A single put always fits, with its previous value.
     pub(crate) fn max_revision_bytes(&self) -> usize {
         4 * self.ring_bytes.max(self.max_request_bytes)
@@ -77,7 +85,7 @@ pub struct Context {
 impl Context {
     pub fn new(client: &Client, config: Config, metrics: EtcdMetrics, origin: oneshot::Receiver<i64>) -> Self {
         let client = client.with_unique_commits();
-        let leases = Leases::new(&client, config.cluster, LEASES).with_credit();
+        let leases = Leases::new(&client, config.cluster, LEASES).with_credit().with_sweep(config.history_period);
         Self {
             config,
             metrics,

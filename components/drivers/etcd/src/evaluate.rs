@@ -23,21 +23,23 @@ use crate::{check, range};
 
 /// Takes a `TxnRequest`, and gives a `TxnResponse` that lacks its own revision. Each server runs it, also without the
 /// port.
-pub const TXN: Procedure = Procedure { number: 4, passes_full_disk: false, run: procedure };
+pub const TXN: Procedure = Procedure { number: 4, passes_full_disk: false, run: procedure::<true> };
+/// The same without a look at the records of leases. Its caller has tickets for the leased puts (X16).
+pub const TXN_APART: Procedure = Procedure { number: 7, passes_full_disk: false, run: procedure::<false> };
 
 /// Until the commit, the revision of the operations before a Txn's first write.
 const BEFORE_OWN: i64 = OWN - 1;
 /// A Txn that needs more memory at the leader runs at its front, which has a budget.
 const MAX_PROCEDURE_BYTES: usize = 4 << 20;
 
-fn procedure<'a>(leases: &'a Leases, txn: &'a Transaction, argument: Bytes) -> Answering<'a> {
+fn procedure<'a, const KEEPS_LISTS: bool>(leases: &'a Leases, txn: &'a Transaction, argument: Bytes) -> Answering<'a> {
     let answer = async move {
         let request = TxnRequest::decode(argument).map_err(|error| Error::Invalid(error.to_string()))?;
         // The number of operations is a setting of the front.
         check::txn(&request, usize::MAX)?;
         let no_more = |_| Err(RequestError::ServerIsBusy { reason: "the Txn is too large for a group" });
-        let (response, _) =
-            evaluate(None, leases, txn, &request, &mut Room::with(MAX_PROCEDURE_BYTES, &no_more)).await?;
+        let room = &mut Room::with(MAX_PROCEDURE_BYTES, &no_more);
+        let (response, _) = evaluate(None, leases, KEEPS_LISTS, txn, &request, room).await?;
         Ok::<_, Error>(response.encode_to_vec().into())
     };
     Box::pin(async { answer.await.map_err(|error| txn::Error::Aborted { reason: error.to_string() }) })
@@ -47,13 +49,14 @@ fn procedure<'a>(leases: &'a Leases, txn: &'a Transaction, argument: Bytes) -> A
 pub(crate) async fn evaluate(
     front: Option<&Context>,
     leases: &Leases,
+    keeps_lists: bool,
     txn: &Transaction,
     request: &TxnRequest,
     room: &mut Room<'_>,
 ) -> Result<(TxnResponse, bool), Stop> {
     let checker = Some(txn.clone()).filter(|_| !planted!("compare-unvalidated"));
     let view = View::new(leases.client().snapshot(txn.start().await?), checker);
-    let mut run = Run { front, txn, view, room };
+    let mut run = Run { front, keeps_lists, txn, view, room };
     // All compares see the keys before the first write, also those of a nested Txn.
     let plan = run.plan(request).await?;
     Ok((run.execute(plan).await?, run.view.has_writes()))
@@ -70,6 +73,8 @@ struct Plan<'a> {
 /// One run of a Txn.
 struct Run<'a, 'b> {
     front: Option<&'a Context>,
+    /// Whether a write changes the records of its key's leases too.
+    keeps_lists: bool,
     txn: &'a Transaction,
     view: View,
     room: &'a mut Room<'b>,
@@ -160,7 +165,7 @@ impl Run<'_, '_> {
             pair.lease = request.lease;
         }
         let stored = records::stored_key(&pair.key);
-        if pair.lease == 0 {
+        if pair.lease == 0 || !self.keeps_lists {
             self.unlease(old.as_slice()).await?;
             self.txn.put(stored, records::encode(&pair));
         } else {
@@ -196,7 +201,8 @@ impl Run<'_, '_> {
     }
 
     async fn unlease(&self, old: &[KeyValue]) -> Result<(), txn::Error> {
-        let leased: Vec<_> = old.iter().filter(|old| old.lease != 0).map(|old| records::stored_key(&old.key)).collect();
+        let leased = old.iter().filter(|old| old.lease != 0 && self.keeps_lists);
+        let leased = Vec::from_iter(leased.map(|old| records::stored_key(&old.key)));
         if leased.is_empty() { Ok(()) } else { self.txn.unlease_all(leased).await }
     }
 }

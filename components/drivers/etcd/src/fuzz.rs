@@ -13,11 +13,12 @@ use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
 use proto::kvrpcpb::Mutation;
 use proto::txn::command_response::Outcome;
-use proto::txn::{CommandRequest, GroupRequest};
+use proto::txn::leased_keys::Key;
+use proto::txn::{CommandRequest, GroupRequest, LeasedKeys, Tickets};
 use types::seed::Rng;
 use types::{KeyRange, RegionDescriptor, RegionEpoch, RegionId, Responder, SafePoints, StoreId, Timestamp};
 
-use crate::{COMPACT, LEASES, TXN};
+use crate::{COMPACT, LEASES, TXN, TXN_APART, stored_key};
 
 struct Fuzzer(Rng);
 
@@ -87,10 +88,14 @@ impl Fuzzer {
     }
 
     fn command(&mut self, start_ts: u64) -> CommandRequest {
-        let procedure = self.pick(&[0, 1, 1, 2, 3, 4, 4, 4, 4, 4, 4, 4, 5, 5, 6]);
+        let procedure = self.pick(&[0, 1, 1, 2, 3, 4, 4, 4, 4, 4, 4, 4, 5, 5, 6, 7, 7, 8, 8]);
         let argument = match procedure {
             1 => [self.number(), self.number() | 1024].map(i64::to_be_bytes).concat(),
-            4 => self.txn().encode_to_vec(),
+            4 | 7 => self.txn().encode_to_vec(),
+            8 => {
+                let key = |fuzzer: &mut Self| Key { key: stored_key(&fuzzer.key()), lease: fuzzer.number() as u64 };
+                LeasedKeys { keys: self.several(key) }.encode_to_vec()
+            }
             _ => self.number().to_be_bytes().to_vec(),
         };
         let range = |start_key, end_key| vec![proto::kvrpcpb::KeyRange { start_key, end_key }];
@@ -105,6 +110,7 @@ impl Fuzzer {
             passes_full_disk: self.0.one_in(4),
             has_credit: self.0.one_in(4),
             mutations: Vec::new(),
+            tickets: self.0.one_in(8).then(|| Tickets { leases: vec![1], commit_ts: self.pick(&[0, start_ts]) }),
         };
         match self.0.below(24) {
             0 => command.keys = self.several(Self::key),
@@ -137,12 +143,12 @@ impl Fuzzer {
 
 #[test]
 fn no_command_stops_a_store_or_fails_its_group() {
-    let mut writes = [0; 7];
+    let mut writes = [0; 9];
     let mut on_credit = 0;
     for seed in 0..20 {
         let mut fuzzer = Fuzzer(Rng::new(seed));
         let (mvcc, mut tasks) = Mvcc::new(TxnMetrics::new(&Registry::new(), StoreId(1)));
-        mvcc.set_procedures(txn::procedures(&[TXN, COMPACT]));
+        mvcc.set_procedures(txn::procedures(&[TXN, TXN_APART, COMPACT]));
         let range: KeyRange = key::encode_range(b"b", b"f");
         let region = RegionDescriptor { id: RegionId(1), range, epoch: RegionEpoch::default(), peers: Vec::new() };
         let mut sandbox = Sandbox::new(mvcc, region);

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveResponse, LeaseLeasesResponse, LeaseRevokeResponse,
     LeaseStatus, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
 use rights::{Keys, Need, Rights};
 use txn::{LeaseId, MAX_LEASE_TTL};
-use types::KeyRange;
 
 use crate::context::Context;
 use crate::error::Error;
@@ -103,16 +103,12 @@ pub async fn may_use(context: &Context, id: i64, rights: &Rights) -> Result<Opti
     if rights.user().is_some_and(|user| owner[..] == *user.as_bytes()) {
         return Ok(Some(true));
     }
-    let list = records.listed(lease, &[]);
+    // Not by the list alone: a stale entry would open an empty lease to each user who may write that key.
     let mut has_keys = false;
-    let mut rest = Some(KeyRange::prefix(&list));
-    while let Some(range) = rest {
-        let (page, beyond) = present.scan_page(range).await?;
-        if !page.iter().all(|(record, _)| rights.allows(Need::Write(Keys::One(&record[list.len()..])))) {
-            return Ok(Some(false));
-        }
-        has_keys |= !page.is_empty();
-        rest = beyond;
-    }
-    Ok(Some(has_keys || owner.is_empty()))
+    let may_write = |key: Bytes| {
+        has_keys = true;
+        rights.allows(Need::Write(Keys::One(&key)))
+    };
+    let may_write_all = context.leases.visit_keys(lease, present.timestamp(), may_write).await?;
+    Ok(Some(may_write_all && (has_keys || owner.is_empty())))
 }

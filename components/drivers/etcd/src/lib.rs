@@ -39,7 +39,7 @@ pub use compact::COMPACT;
 pub use context::Config;
 pub use election::Candidate;
 pub use error::Error;
-pub use evaluate::TXN;
+pub use evaluate::{TXN, TXN_APART};
 pub use front::Front;
 pub use keys::{MAX_REQUEST_BYTES, Writer, client_pair, stored_pair};
 pub use records::{LEASES, MAX_KEY_BYTES, OWNER, PREFIX, is_leased, stored_key, stored_range};

@@ -1,6 +1,7 @@
 //! The stored keys of the etcd gateway, and the form of their values (E3). `docs/internals/format.md` has the bytes.
 
 use bytes::{BufMut, Bytes};
+use mvcc::seals::{self, FORMAT};
 use prost::encoding::{decode_varint, encode_varint};
 use proto::etcdserverpb::KeyValue;
 use txn::Versioned;
@@ -20,12 +21,9 @@ pub const OWNER: Bytes = Bytes::from_static(b"etcd/id");
 /// The prefix of the clients' keys.
 pub const KEYS: &[u8] = mvcc::history::PREFIX;
 /// The prefix of the records of leases.
-pub const LEASES: Bytes = Bytes::from_static(b"etcd/l/");
+pub const LEASES: Bytes = Bytes::from_static(seals::LEASES);
 /// The prefix of the fronts' URLs, by the id of their store.
 pub const MEMBERS: &[u8] = b"etcd/m/";
-
-/// The first byte of a value. No text in UTF-8 has it.
-const FORMAT: u8 = 0xF8;
 
 /// The revision of a transaction's own writes until its commit. It sorts behind every revision.
 pub const OWN: i64 = i64::MAX;
@@ -69,7 +67,7 @@ pub fn decode(Versioned { key, value, commit }: Versioned) -> KeyValue {
 
 /// Whether a stored pair is a client's key with a lease.
 pub fn is_leased(key: &[u8], value: &Bytes) -> bool {
-    key.starts_with(KEYS) && decode_numbers(value).is_some_and(|([_, _, lease], _)| lease != 0)
+    key.starts_with(KEYS) && seals::lease_in(value).is_some()
 }
 
 /// The format byte, and each number as a varint.
@@ -121,7 +119,10 @@ mod tests {
         };
         assert_eq!(encode(&pair), b"\xf8\xac\x02\x02\x07v");
         assert_eq!(read(encode(&pair)), pair);
+        assert_eq!(seals::lease_in(&encode(&pair)), Some(7));
+        assert_eq!(seals::lease_in(&encode(&KeyValue { lease: 0, ..pair.clone() })), None);
         let new = KeyValue { create_revision: OWN, lease: -1, ..pair };
+        assert_eq!(seals::lease_in(&encode(&new)), Some(u64::MAX));
         assert_eq!(read(encode(&new)), KeyValue { create_revision: 900, ..new });
     }
 

@@ -1,4 +1,4 @@
-//! Txn, and with it Put and DeleteRange: a command, or else a serializable transaction (E5).
+//! Txn, and with it Put and DeleteRange: a command, two commands (X16), or else a serializable transaction (E5).
 
 use bytes::Bytes;
 use observe::metrics::txn::CommitMode;
@@ -10,7 +10,7 @@ use types::Timestamp;
 
 use crate::context::{Context, TIMEOUT};
 use crate::error::{Error, Stop};
-use crate::evaluate::{TXN, evaluate, fill_in};
+use crate::evaluate::{TXN, TXN_APART, evaluate, fill_in};
 use crate::records::{self, KEYS};
 use crate::view::Room;
 use crate::{check, revision};
@@ -28,37 +28,76 @@ pub async fn txn(context: &Context, request: &TxnRequest, room: &mut Room<'_>) -
         return Err(Error::TooLarge);
     }
     context.ready().await?;
-    let mut footprint = Footprint::default();
+    let mut needs = Needs::default();
     if may_write {
-        add_keys(&mut footprint, request, context.leases.records());
-        if let Some(done) = context.leases.submit(TXN, request.encode_to_vec().into(), &footprint).await? {
+        needs.add(request);
+        let leases = &context.leases;
+        let argument = request.encode_to_vec().into();
+        let done = if needs.go_apart(context).await? {
+            leases.submit_apart(TXN_APART, argument, &needs.footprint, &needs.attached).await?
+        } else {
+            needs.add_records(leases.records());
+            leases.submit(TXN, argument, &needs.footprint).await?
+        };
+        if let Some(done) = done {
             let response = TxnResponse::decode(done.answer).map_err(|_| Error::Timeout)?;
             return Ok(finish(context, response, done.at, done.has_written.then_some(CommitMode::OnePhase)));
         }
+        needs.add_records(leases.records());
     }
-    Box::pin(transact(context, request, &footprint, room)).await
+    Box::pin(transact(context, request, &needs.footprint, room)).await
 }
 
-/// Adds the stored keys of both branches.
-fn add_keys(footprint: &mut Footprint, request: &TxnRequest, leases: &LeaseRecords) {
-    request.compare.iter().for_each(|compare| add_range(footprint, &compare.key, &compare.range_end));
-    for operation in request.success.iter().chain(&request.failure).filter_map(|operation| operation.request.as_ref()) {
-        match operation {
-            Request::RequestRange(range) if range.revision > 0 => {}
-            Request::RequestRange(range) => add_range(footprint, &range.key, &range.range_end),
-            Request::RequestDeleteRange(delete) => add_range(footprint, &delete.key, &delete.range_end),
-            Request::RequestTxn(nested) => add_keys(footprint, nested, leases),
-            Request::RequestPut(put) => {
-                let key = records::stored_key(&put.key);
-                if put.lease != 0 {
-                    let id = LeaseId(put.lease as u64);
-                    footprint.keys.extend([leases.living(id), leases.listed(id, &key), leases.ownership(&key)]);
+/// What both branches of a Txn may touch.
+#[derive(Default)]
+struct Needs {
+    footprint: Footprint,
+    /// The stored keys of the leased puts.
+    attached: Vec<(LeaseId, Bytes)>,
+    has_delete: bool,
+    /// Whether a put keeps the lease that its key has. No ticket can be written for an unknown lease.
+    keeps_lease: bool,
+}
+
+impl Needs {
+    fn add(&mut self, request: &TxnRequest) {
+        request.compare.iter().for_each(|compare| add_range(&mut self.footprint, &compare.key, &compare.range_end));
+        for operation in request.success.iter().chain(&request.failure).filter_map(|it| it.request.as_ref()) {
+            match operation {
+                Request::RequestRange(range) if range.revision > 0 => {}
+                Request::RequestRange(range) => add_range(&mut self.footprint, &range.key, &range.range_end),
+                Request::RequestDeleteRange(delete) => {
+                    self.has_delete = true;
+                    add_range(&mut self.footprint, &delete.key, &delete.range_end);
                 }
-                footprint.keys.push(key);
+                Request::RequestTxn(nested) => self.add(nested),
+                Request::RequestPut(put) => {
+                    let key = records::stored_key(&put.key);
+                    self.keeps_lease |= put.ignore_lease;
+                    if put.lease != 0 {
+                        self.attached.push((LeaseId(put.lease as u64), key.clone()));
+                    }
+                    self.footprint.keys.push(key);
+                }
             }
         }
+        self.footprint.keys.dedup();
     }
-    footprint.keys.dedup();
+
+    /// Whether the Txn leaves the records of leases alone (X16). Plain puts seldom meet a leased key, so they leave its
+    /// entry to the sweep also within one region. That saves them a look at the borders.
+    async fn go_apart(&self, context: &Context) -> Result<bool, txn::Error> {
+        if !context.config.has_tickets() || self.keeps_lease {
+            return Ok(false);
+        }
+        Ok(self.attached.is_empty() && !self.has_delete || context.leases.lie_apart(&self.footprint).await?)
+    }
+
+    /// Moves the leased puts into the footprint, for a Txn that writes their records itself.
+    fn add_records(&mut self, leases: &LeaseRecords) {
+        let records = |(id, key): (_, Bytes)| [leases.living(id), leases.listed(id, &key), leases.ownership(&key)];
+        self.footprint.keys.splice(..0, self.attached.drain(..).flat_map(records));
+    }
 }
 
 fn add_range(footprint: &mut Footprint, key: &Bytes, end: &Bytes) {
@@ -111,7 +150,7 @@ async fn run(
     request: &TxnRequest,
     room: &mut Room<'_>,
 ) -> Result<TxnResponse, Stop> {
-    let (response, has_written) = evaluate(Some(context), &context.leases, txn, request, room).await?;
+    let (response, has_written) = evaluate(Some(context), &context.leases, true, txn, request, room).await?;
     if !has_written {
         return Ok(finish(context, response, txn.start().await?, None));
     }

@@ -1,13 +1,14 @@
-//! Whether a key is still attached to its lease (X9, X14).
+//! Whether a key is still attached to its lease (X9, X14, X16).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use types::Timestamp;
+use mvcc::seals::lease_in;
 use types::range::copied;
+use types::{Timestamp, planted};
 
 use crate::error::Error;
-use crate::lease_records::{LeaseId, Ownership, Records, Reserved, Writer};
+use crate::lease_records::{Entry, LeaseId, Ownership, Records, Reserved, Writer};
 use crate::snapshot::{Pairs, Snapshot};
 
 /// How many values of leased keys are in memory at a time.
@@ -26,31 +27,45 @@ pub enum Attachment {
     Reserves(Bytes),
 }
 
-/// The keys in some pairs of a lease's list, and whether the lease still has them.
-pub async fn claims(
-    snapshot: &Snapshot,
-    id: LeaseId,
-    listed: &[(Bytes, Bytes)],
-) -> Result<Vec<(Bytes, Attachment)>, Error> {
+impl Attachment {
+    /// The attachment of a ticket whose key names this lease, or none.
+    pub fn of_ticket(ticket: &Entry, named: Option<u64>) -> Self {
+        if named == Some(ticket.lease.0) || planted!("revoke-trusts-list") { Self::Holds } else { Self::Moved }
+    }
+
+    /// Whether the entry stands for nothing.
+    pub fn is_stale(&self) -> bool {
+        matches!(self, Self::Overwritten | Self::Moved)
+    }
+}
+
+/// Some pairs of the lists of leases, and whether the leases still have those keys. A ticket and a plain entry of one
+/// key are judged each alone.
+pub async fn claims(snapshot: &Snapshot, listed: &[(Bytes, Bytes)]) -> Result<Vec<(Entry, Attachment)>, Error> {
     let records = snapshot.cluster.lease_records()?;
-    let head = records.listed(id, &[]).len();
     let mut claims = Vec::new();
     for part in listed.chunks(VALUES_AT_A_TIME) {
-        let tied = part.iter().filter(|(_, entry)| Writer::decode(entry).is_some());
+        let tied = part.iter().filter(|(_, value)| Writer::decode(value).is_some());
         let mut wanted = Vec::from_iter(tied.map(|(name, _)| name.clone()));
         let has_writers = !wanted.is_empty();
-        wanted.extend(part.iter().flat_map(|(name, _)| [name.slice(head..), records.ownership(&name[head..])]));
+        let entries = Vec::from_iter(part.iter().filter_map(|(name, value)| Some((records.entry(name)?, value))));
+        for (Entry { key, is_ticket, .. }, _) in &entries {
+            wanted.push(key.clone());
+            wanted.extend((!is_ticket).then(|| records.ownership(key)));
+        }
         let found = snapshot.read_keys(wanted, has_writers, |value, writer| (value, writer)).await?;
-        claims.extend(part.iter().map(|(name, entry)| {
-            let key = name.slice(head..);
-            let ownership = found.get(&records.ownership(&key)).and_then(|(record, _)| Ownership::decode(record));
-            let attachment = match ownership.filter(|ownership| ownership.lease == id) {
-                None if found.contains_key(&key) => Attachment::Moved,
-                None => Reserved::decode(entry).map_or(Attachment::Moved, |reserved| Attachment::Reserves(reserved.0)),
-                Some(ownership) if holds(&found, name, &key, ownership) => Attachment::Holds,
+        claims.extend(entries.into_iter().map(|(entry, value)| {
+            let Entry { name, lease, key, is_ticket } = &entry;
+            let stored = found.get(key).map(|(stored, _)| stored);
+            let ownership = found.get(&records.ownership(key)).and_then(|(record, _)| Ownership::decode(record));
+            let attachment = match ownership.filter(|ownership| ownership.lease == *lease) {
+                _ if *is_ticket => Attachment::of_ticket(&entry, stored.and_then(|stored| lease_in(stored))),
+                None if stored.is_some() => Attachment::Moved,
+                None => Reserved::decode(value).map_or(Attachment::Moved, |reserved| Attachment::Reserves(reserved.0)),
+                Some(ownership) if holds(&found, name, key, ownership) => Attachment::Holds,
                 Some(_) => Attachment::Overwritten,
             };
-            (key, attachment)
+            (entry, attachment)
         }));
     }
     Ok(claims)

@@ -6,9 +6,10 @@ use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
+use mvcc::{history, seals};
 use parking_lot::Mutex;
 use rights::{SPACES, named_space_of};
-use types::{Instant, KeyRange, Timestamp};
+use types::{Instant, KeyRange, Timestamp, planted};
 use xxhash_rust::xxh3::xxh3_128;
 
 /// The shortest time to live of a lease.
@@ -23,6 +24,8 @@ const MAX_SHARED_LEASES: usize = 256;
 const MAX_SHARED_KEYS: usize = 1000;
 /// The first byte of each value that has fields.
 const VERSION: u8 = 1;
+/// In a ticket this stands for the prefix of the etcd port's keys. It has the same length.
+const TICKET: &[u8] = b"etcd/t/";
 
 /// The name of a lease in the whole cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -118,6 +121,30 @@ impl Records {
         self.key(&[b"k/", &id.0.to_be_bytes(), key])
     }
 
+    /// Whether the lists may have tickets, and stale entries in any number (X16). In another space a user could forge a
+    /// ticket for a key of the etcd port.
+    pub fn has_tickets(&self) -> bool {
+        self.prefix == seals::LEASES
+    }
+
+    /// `k/id/etcd/t/KEY` says that the key `etcd/k/KEY` may have the lease. `None` for a key that can have no ticket.
+    pub fn ticket(&self, id: LeaseId, key: &[u8]) -> Option<Bytes> {
+        let key = key.strip_prefix(history::PREFIX).filter(|_| self.has_tickets())?;
+        Some(self.key(&[b"k/", &id.0.to_be_bytes(), TICKET, key]))
+    }
+
+    /// The parts of a record `k/id/key`.
+    pub(crate) fn entry(&self, name: &Bytes) -> Option<Entry> {
+        let (id, key) = name.get(self.prefix.len() + "k/".len()..)?.split_first_chunk()?;
+        let of_ticket = key.strip_prefix(TICKET).filter(|_| self.has_tickets() && !planted!("revoke-needs-ownership"));
+        Some(Entry {
+            name: name.clone(),
+            lease: LeaseId(u64::from_be_bytes(*id)),
+            key: of_ticket.map_or_else(|| name.slice_ref(key), |key| [history::PREFIX, key].concat().into()),
+            is_ticket: of_ticket.is_some(),
+        })
+    }
+
     /// The longest key that can have a lease.
     pub fn longest_key(&self) -> usize {
         mvcc::MAX_KEY_BYTES.saturating_sub(self.listed(LeaseId(0), &[]).len())
@@ -170,6 +197,16 @@ impl Records {
     pub fn forget_shared(&self, id: LeaseId) {
         self.shared.lock().retain(|lease| lease.id != id);
     }
+}
+
+/// An entry in the list of a lease.
+pub struct Entry {
+    /// The key of the record.
+    pub name: Bytes,
+    pub lease: LeaseId,
+    /// The key that it lists.
+    pub key: Bytes,
+    pub is_ticket: bool,
 }
 
 /// The id at the end of `l/id`, of `r/id` or of a place.
@@ -319,6 +356,12 @@ mod tests {
         assert_eq!(records.listed(id, b"key"), &b"p/k/\0\0\0\0\0\0\x01\x02key"[..]);
         assert_eq!(records.ownership(b"key"), "p/o/key");
         assert_eq!(records.place(b"ab", id), &b"p/q/\0\x02ab\0\0\0\0\0\0\x01\x02"[..]);
+        assert_eq!(records.ticket(id, b"etcd/k/a"), None);
+        assert!(records.entry(&records.listed(id, b"etcd/t/a")).is_some_and(|entry| entry.key == "etcd/t/a"));
+        let of_port = Records::new("etcd/l/".into());
+        let ticket = of_port.ticket(id, b"etcd/k/a").unwrap_or_default();
+        assert_eq!(ticket, &b"etcd/l/k/\0\0\0\0\0\0\x01\x02etcd/t/a"[..]);
+        assert!(of_port.entry(&ticket).is_some_and(|entry| entry.key == "etcd/k/a" && entry.lease == id));
         let hex = |bytes: Vec<u8>| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
         let left = Duration::from_micros(1001);
         let countdown = Countdown { ttl: MIN_LEASE_TTL, left, renewal: Timestamp(3), written: Timestamp(4) };

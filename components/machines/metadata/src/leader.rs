@@ -287,13 +287,13 @@ impl Leader {
             return Err(CoordinatorError::InstanceMismatch { store, known, instance });
         }
         let bounds = Bounds { ids: self.meta.id_bound, timestamps_ms: self.meta.timestamp_bound_ms };
-        let level = self.meta.level.demanded;
+        let Level { demanded: level, reached: reached_level } = self.meta.level;
         let soundness = stats.soundness.take().unwrap_or_default();
         let is_shut = soundness.server.as_ref().is_some_and(|server| server.is_shut);
         let repair = self.follow_repairs(at, &stats, soundness);
         // Such a store votes no more, so it must not count as connected. Nor has it counted its peers (C11).
         if is_shut {
-            return Ok(StoreAnswer { state, cluster_version: String::new(), bounds, level, repair });
+            return Ok(StoreAnswer { state, cluster_version: String::new(), bounds, level, reached_level, repair });
         }
         let higher = stats.known_bounds.map(Bounds::from).filter(|known| known.max(bounds) != bounds);
         if let Some(known) = higher.filter(|known| self.is_successor() && known.ids <= bounds.ids) {
@@ -318,7 +318,7 @@ impl Leader {
         self.look_for_stalls(at.now);
         self.look_for_unplaced(at.now);
         let cluster_version = self.meta.version().map(|version| version.to_string()).unwrap_or_default();
-        Ok(StoreAnswer { state, cluster_version, bounds, level, repair })
+        Ok(StoreAnswer { state, cluster_version, bounds, level, reached_level, repair })
     }
 
     /// Takes what a heartbeat says about damage (H2, H5).

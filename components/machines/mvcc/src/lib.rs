@@ -52,6 +52,7 @@ mod range_locks;
 pub mod record;
 mod renewals;
 mod replica;
+pub mod seals;
 mod state;
 mod tasks;
 mod tenure;

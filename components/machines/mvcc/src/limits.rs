@@ -121,6 +121,10 @@ pub(crate) fn check(request: &Request) -> Result<(), String> {
             check_size("commands in a group", group.commands.len(), MAX_GROUP_COMMANDS, "send fewer")
         }
         Request::Retire(retire) => check_finite(retire.start_ts),
+        Request::Seal(seal) => {
+            check_size("leases in a seal", seal.leases.len(), MAX_COMMAND_ROWS, "name fewer")?;
+            check_finite(seal.start_ts).and_then(|()| check_keys(seal.keys.iter(), MAX_COMMAND_ROWS))
+        }
         Request::RangeLock(lock) => {
             check_size("ranges of a range lock", lock.ranges.len(), MAX_LOCKED_RANGES, "join neighbours")?;
             let bounds =

@@ -129,6 +129,8 @@ messages! {
     26 Retire(txn::RetireRequest) -> txn::RetireResponse;
     /// Asks for a renewal that has arrived, and is not written (X12).
     27 Renewal(txn::RenewalRequest) -> txn::RenewalResponse;
+    /// Ends the older tickets of leases, and reads the leases of keys (X17).
+    28 Seal(txn::SealRequest) -> txn::SealResponse;
 }
 
 impl Request {
@@ -166,6 +168,7 @@ impl Request {
             Self::Command(it) => ("command", of_command(it)),
             Self::Group(it) => ("group", it.commands.first().and_then(of_command)),
             Self::Retire(it) => ("retire", start(&it.ranges)),
+            Self::Seal(it) => ("seal", it.keys.first()),
             Self::Gc(_) | Self::Detect(_) | Self::Waits(_) | Self::News(_) | Self::Poll(_) | Self::Renewal(_) => {
                 return None;
             }

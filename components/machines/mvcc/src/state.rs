@@ -17,6 +17,7 @@ use crate::pending::Pending;
 use crate::procedures::{Procedures, Runner};
 use crate::range_deletes::RangeDeletes;
 use crate::renewals::Renewals;
+use crate::seals::Seals;
 use crate::tasks::{LayerTask, TaskQueue};
 
 /// Most tasks that wait. A further one fails, and its request asks again.
@@ -41,6 +42,7 @@ struct LayerState {
     journal: Journal,
     procedures: OnceLock<Procedures>,
     renewals: Renewals,
+    seals: Seals,
     metrics: Arc<TxnMetrics>,
 }
 
@@ -70,6 +72,7 @@ impl Mvcc {
             journal: Journal::new(&metrics),
             procedures: OnceLock::new(),
             renewals: Renewals::default(),
+            seals: Seals::default(),
             metrics,
         };
         (Self(Arc::new(state)), queue)
@@ -122,6 +125,10 @@ impl Mvcc {
 
     pub(crate) fn renewals(&self) -> &Renewals {
         &self.0.renewals
+    }
+
+    pub(crate) fn seals(&self) -> &Seals {
+        &self.0.seals
     }
 
     /// The layer's metrics.

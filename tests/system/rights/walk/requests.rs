@@ -82,6 +82,7 @@ pub const TRANSACTIONAL: &[Kind] = &[
     of_layer("Command", 24),
     of_layer("Procedure", 24),
     of_layer("Group", 25),
+    of_layer("Seal", 28),
     of_layer("Retire", 26),
     of_layer("Renewal", 27),
 ];
@@ -336,7 +337,7 @@ fn of_our_clients(name: &str, draw: &mut Draw) -> Vec<u8> {
         }
         "Retire" => encoded!(layer::RetireRequest { start_ts: now, ranges: ranges(draw, Model::reads) }),
         "Renewal" => encoded!(layer::RenewalRequest { key: draw.key(Model::writes), ttl_ms: 1000 }),
-        "Gc" | "Detect" | "Waits" => {
+        "Gc" | "Detect" | "Seal" | "Waits" => {
             draw.note(Some(name == "Waits"));
             Vec::new()
         }

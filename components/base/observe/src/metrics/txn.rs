@@ -136,6 +136,8 @@ metric_set! {
         pub leases: IntGauge = gauge("txn_key_leases", "Key leases of the cluster. At a million, grants are refused.");
         pub expired: IntCounter =
             counter("txn_key_leases_expired_total", "Key leases that this store has revoked after their time.");
+        pub swept: IntCounter =
+            counter("txn_key_lease_entries_swept_total", "Entries in the lists of key leases that this store has removed after their keys had left.");
         pub lateness: Histogram =
             durations("txn_key_lease_lateness_seconds", "From the end of a key lease's time to its revoke by this store.");
         pub lag: IntGauge =

@@ -404,9 +404,13 @@ pub struct StoreHeartbeatResponse {
     /// The cluster's level (C17), to be kept on disk too.
     #[prost(uint32, tag = "1001")]
     pub level: u32,
-    /// Not here, skipped when it comes: 2 replication_status.
     #[prost(message, optional, tag = "1002")]
     pub repair: ::core::option::Option<super::raftyard::coordinator::Repair>,
+    /// The level that all stores have on their disks. Features wait for this one.
+    ///
+    /// Not here, skipped when it comes: 2 replication_status.
+    #[prost(uint32, tag = "1003")]
+    pub reached_level: u32,
 }
 /// How regions are to go on that lost most of their voters. Stores of ours refuse all of it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -475,11 +475,59 @@ pub struct CommandRequest {
     /// The command only rewrites a small record, so a full disk takes it.
     #[prost(bool, tag = "10")]
     pub passes_full_disk: bool,
+    /// The command gives keys to leases whose records lie in another region (X17).
+    #[prost(message, optional, tag = "11")]
+    pub tickets: ::core::option::Option<Tickets>,
+}
+/// Says that the lists of some leases name the keys of a command (X16).
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Tickets {
+    #[prost(fixed64, repeated, tag = "1")]
+    pub leases: ::prost::alloc::vec::Vec<u64>,
+    /// When the tickets were written.
+    #[prost(uint64, tag = "2")]
+    pub commit_ts: u64,
+}
+/// Plain keys of the etcd port, each with a lease.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LeasedKeys {
+    #[prost(message, repeated, tag = "1")]
+    pub keys: ::prost::alloc::vec::Vec<leased_keys::Key>,
+}
+/// Nested message and enum types in `LeasedKeys`.
+pub mod leased_keys {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Key {
+        #[prost(bytes = "bytes", tag = "1")]
+        pub key: ::prost::bytes::Bytes,
+        #[prost(fixed64, tag = "2")]
+        pub lease: u64,
+    }
+}
+/// Ends the tickets of some leases up to a timestamp, and reads which leases some keys have after that (X17).
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SealRequest {
+    #[prost(fixed64, repeated, tag = "1")]
+    pub leases: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, tag = "2")]
+    pub start_ts: u64,
+    /// Plain keys.
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SealResponse {
+    /// The keys without a lock whose newest value names a lease.
+    #[prost(message, repeated, tag = "1")]
+    pub leased: ::prost::alloc::vec::Vec<leased_keys::Key>,
+    /// The caller resolves these, and asks for their keys again.
+    #[prost(message, repeated, tag = "2")]
+    pub locks: ::prost::alloc::vec::Vec<super::super::kvrpcpb::LockInfo>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CommandResponse {
     /// Only `done` has had an effect. Without an outcome the command must run as a transaction.
-    #[prost(oneof = "command_response::Outcome", tags = "1, 2, 3, 4, 5")]
+    #[prost(oneof = "command_response::Outcome", tags = "1, 2, 3, 4, 5, 6")]
     pub outcome: ::core::option::Option<command_response::Outcome>,
 }
 /// Nested message and enum types in `CommandResponse`.
@@ -509,6 +557,9 @@ pub mod command_response {
         /// The command may fit into another group.
         #[prost(bool, tag = "5")]
         Again(bool),
+        /// The command needs tickets from above this timestamp.
+        #[prost(uint64, tag = "6")]
+        Sealed(u64),
     }
 }
 /// Commands that share one write of the log (N2). A store sends this to itself.

@@ -91,6 +91,7 @@ pub fn store_answer(commands: StoreAnswer) -> pdpb::StoreHeartbeatResponse {
         state: node_state(commands.state).into(),
         bounds: Some(commands.bounds.into()),
         level: commands.level,
+        reached_level: commands.reached_level,
         repair: Some(commands.repair).filter(|repair| *repair != Default::default()),
         ..Default::default()
     }

@@ -4,8 +4,8 @@
 //! Invariants: all state is in ordinary keys below one prefix, and each change of it is a transaction. So a process may
 //! die at any step. Clocks decide only *when* a lease ends. No guarantee of a lock depends on them.
 //!
-//! Reading order: `lease_records` and `transaction::leased` of this crate; `registry`, `revoke`, `lease`; `counts`,
-//! `reaper`; `keeper`, `queue`, `lock`, `election`.
+//! Reading order: `lease_records` and `transaction::leased` of this crate; `registry`, `tickets`, `revoke`, `sweep`,
+//! `lease`; `counts`, `reaper`; `keeper`, `queue`, `lock`, `election`.
 
 mod counts;
 mod election;
@@ -17,6 +17,8 @@ mod queue;
 mod reaper;
 mod registry;
 mod revoke;
+mod sweep;
+mod tickets;
 
 pub use self::election::{Election, Observer};
 pub use self::keeper::{Keeper, LeaseLoss};

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::channel::oneshot;
-use futures::future::{Either, FutureExt, select};
+use futures::future::{Either, FutureExt, join, select};
 use futures::stream::{self, FuturesUnordered, StreamExt};
 use layer::{Target, unless};
 use mvcc::key;
@@ -60,6 +60,10 @@ impl Leases {
         let trouble = Arc::default();
         let host = self.client.host();
         let counts = Counts::new(host.now());
+        let sweep = {
+            let (leases, metrics, logger) = (self.clone(), metrics.clone(), logger.clone());
+            async move { leases.sweep(|| leases.leads(), &metrics, &logger).await }
+        };
         let report = Report { metrics, logger: logger.clone(), trouble: Arc::clone(&trouble) };
         let task = Task {
             leases: self.clone(),
@@ -73,7 +77,7 @@ impl Leases {
             last_error: None,
         };
         host.spawn(async move {
-            unless(dropped, task.run()).await;
+            unless(dropped, join(task.run(), sweep)).await;
         });
         Reaper { trouble, _running: Arc::new(running) }
     }

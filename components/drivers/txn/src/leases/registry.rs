@@ -1,5 +1,6 @@
 //! The leases below one prefix, by their ids: renewals and questions.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +25,8 @@ pub struct Leases {
     pub(super) cluster: ClusterId,
     pub(super) records: Arc<Records>,
     has_credit: bool,
+    /// With this, the reaper sweeps the lists (X19).
+    pub(super) sweep_period: Option<Duration>,
 }
 
 /// How long a lease lives.
@@ -48,7 +51,8 @@ impl Leases {
     /// Starts nothing: leases expire only while some process runs a reaper for the prefix.
     pub fn new(client: &Client, cluster: ClusterId, prefix: Bytes) -> Self {
         let records = Arc::new(Records::new(prefix));
-        Self { client: client.with_lease_records(Arc::clone(&records)), cluster, records, has_credit: false }
+        let client = client.with_lease_records(Arc::clone(&records));
+        Self { client, cluster, records, has_credit: false, sweep_period: None }
     }
 
     /// The same leases, whose leader answers most renewals without a write (X13). After an election or an outage, such
@@ -148,17 +152,35 @@ impl Leases {
 
     /// The same at a timestamp.
     pub async fn keys_at(&self, id: LeaseId, limit: usize, at: Timestamp) -> Result<Vec<Bytes>, Error> {
+        let mut keys = BTreeSet::new();
+        self.visit_keys(id, at, |key| {
+            keys.insert(key);
+            keys.len() < limit
+        })
+        .await?;
+        Ok(keys.into_iter().take(limit).collect())
+    }
+
+    /// Shows the keys of a lease to `visit`, until it says no. Returns whether it has always said yes. At the etcd port
+    /// the keys with tickets come last, and a key may come twice.
+    pub async fn visit_keys(
+        &self,
+        id: LeaseId,
+        at: Timestamp,
+        mut visit: impl FnMut(Bytes) -> bool,
+    ) -> Result<bool, Error> {
         let snapshot = self.client.snapshot(at);
         let mut rest = Some(KeyRange::prefix(self.records.listed(id, &[])));
-        let mut keys = Vec::new();
-        while let Some(range) = rest.filter(|_| keys.len() < limit) {
+        while let Some(range) = rest {
             let (listed, beyond) = snapshot.scan_page(range).await?;
-            let found = claims(&snapshot, id, &listed).await?;
-            keys.extend(found.into_iter().filter(|(_, state)| *state == Attachment::Holds).map(|(key, _)| key));
+            let found = claims(&snapshot, &listed).await?;
+            let mut held = found.into_iter().filter(|(_, attachment)| *attachment == Attachment::Holds);
+            if !held.all(|(entry, _)| visit(entry.key)) {
+                return Ok(false);
+            }
             rest = beyond;
         }
-        keys.truncate(limit);
-        Ok(keys)
+        Ok(true)
     }
 
     /// The first `limit` living leases whose ids lie above `after`, in the order of their ids.

@@ -1,17 +1,21 @@
-//! Ends a lease, and deletes its keys (X9, X10).
+//! Ends a lease, and deletes its keys (X9, X10, X18).
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use layer::BoxFuture;
 use parking_lot::Mutex;
-use types::{KeyRange, Timestamp, planted};
+use types::{KeyRange, Timestamp, planted, successor};
 
 use super::procedure::{Footprint, REVOKE, decode, encode};
 use super::registry::{Leases, options};
+use super::tickets::sealed_claims;
 use crate::claims::{Attachment, claims};
 use crate::error::Error;
-use crate::lease_records::{Countdown, LeaseId};
+use crate::lease_records::{Countdown, Entry, LeaseId};
+use crate::snapshot::Snapshot;
 use crate::transaction::{Transaction, TxnOptions};
 
 /// The most keys that one transaction of a revoke deletes.
@@ -115,37 +119,104 @@ impl Leases {
         let records = &self.records;
         let start_ts = txn.start().await?;
         let snapshot = self.client.snapshot(txn.read_ts().unwrap_or(start_ts));
-        let list = KeyRange::prefix(records.listed(id, &[]));
-        // The commit validates this scan, so no key can join the lease meanwhile (T24).
-        let listed = match limit {
-            _ if planted!("revoke-unvalidated") => snapshot.scan(list, limit).await?,
-            _ => txn.scan(list, limit).await?,
-        };
-        // These reads need no validation: the prewrite checks each key that is written. A key that stays may change all
-        // the time.
-        for (key, attachment) in claims(&snapshot, id, &listed).await? {
-            txn.delete(records.listed(id, &key));
-            if let Attachment::Reserves(value) = attachment {
-                txn.put(key, value);
-                continue;
-            }
-            if attachment != Attachment::Moved {
-                txn.delete(records.ownership(&key));
-            }
-            if attachment == Attachment::Holds || planted!("revoke-ignores-value") {
-                txn.delete(key);
+        let Part { claims, is_last } = self.next_part(txn, &snapshot, id, limit).await?;
+        for (entry, attachment) in claims {
+            self.unlist(txn, &entry, &attachment);
+            match attachment {
+                Attachment::Reserves(value) => txn.put(entry.key, value),
+                Attachment::Holds => txn.delete(entry.key),
+                _ if planted!("revoke-ignores-value") => txn.delete(entry.key),
+                Attachment::Overwritten | Attachment::Moved => {}
             }
         }
         // Also without a lease: a grant that is still on its way conflicts with this write (F4).
         txn.delete(records.living(id));
-        let is_done = listed.len() < limit;
-        if is_done {
+        if is_last {
             txn.delete(records.countdown(id));
         } else {
             // The record stays until the last key is gone, so the reapers go on if this process dies.
             let countdown = found.unwrap_or(Countdown::full(Duration::ZERO, start_ts));
             txn.put(records.countdown(id), Countdown { left: Duration::ZERO, written: start_ts, ..countdown }.encode());
         }
-        Ok(is_done)
+        Ok(is_last)
     }
+
+    /// The entries for one transaction: those of up to `limit` keys, and up to `limit` stale ones (X18).
+    async fn next_part(
+        &self,
+        txn: &Transaction,
+        snapshot: &Snapshot,
+        id: LeaseId,
+        limit: usize,
+    ) -> Result<Part, Error> {
+        let mut rest = KeyRange::prefix(self.records.listed(id, &[]));
+        let mut found = Vec::new();
+        loop {
+            // The commit validates this scan, so no key can join the lease meanwhile (T24).
+            let listed = match limit {
+                _ if planted!("revoke-unvalidated") => snapshot.scan(rest.clone(), limit).await?,
+                _ => txn.scan(rest.clone(), limit).await?,
+            };
+            // These reads need no validation: the prewrite checks each key that is written. A key that stays may change
+            // all the time.
+            if planted!("revoke-unfenced") {
+                found.extend(claims(snapshot, &listed).await?);
+            } else {
+                found.extend(sealed_claims(snapshot, &listed).await?);
+            }
+            let is_whole = listed.len() < limit;
+            let may_go_on = !is_whole && self.records.has_tickets() && !planted!("stale-entries-count");
+            let Some((last, _)) = listed.last().filter(|_| may_go_on) else {
+                return Ok(Part::of(found, limit, is_whole));
+            };
+            rest.start = successor(last);
+            if keys_in(&found, limit).len() == limit {
+                return Ok(Part::of(found, limit, false));
+            } else if found.iter().filter(|(_, attachment)| attachment.is_stale()).count() >= limit {
+                // The keys may be so few that they must go in one revision. They wait until the list is short.
+                found.retain(|(_, attachment)| attachment.is_stale());
+                return Ok(Part::of(found, limit, false));
+            }
+        }
+    }
+
+    /// Deletes an entry, and an `o/key` that names its lease.
+    pub(super) fn unlist(&self, txn: &Transaction, entry: &Entry, attachment: &Attachment) {
+        txn.delete(&entry.name);
+        if !entry.is_ticket && matches!(attachment, Attachment::Holds | Attachment::Overwritten) {
+            txn.delete(self.records.ownership(&entry.key));
+        }
+    }
+}
+
+/// What one transaction of a revoke deletes.
+struct Part {
+    claims: Vec<(Entry, Attachment)>,
+    /// Whether no entry remains.
+    is_last: bool,
+}
+
+impl Part {
+    /// `is_whole` says whether the claims are all of the list.
+    fn of(mut claims: Vec<(Entry, Attachment)>, limit: usize, is_whole: bool) -> Self {
+        let keys = keys_in(&claims, limit);
+        let count = claims.len();
+        let mut stale = 0;
+        claims.retain(|(entry, attachment)| {
+            stale += usize::from(attachment.is_stale());
+            if attachment.is_stale() { stale <= limit } else { keys.contains(&entry.key) }
+        });
+        Self { is_last: is_whole && claims.len() == count, claims }
+    }
+}
+
+/// The first `limit` keys that the lease still has. A key may have two entries.
+fn keys_in(claims: &[(Entry, Attachment)], limit: usize) -> BTreeSet<Bytes> {
+    let mut keys = BTreeSet::new();
+    for (entry, attachment) in claims {
+        if !attachment.is_stale() && keys.len() < limit {
+            keys.insert(entry.key.clone());
+        }
+    }
+    keys
 }

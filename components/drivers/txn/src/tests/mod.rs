@@ -23,6 +23,7 @@ mod reads;
 mod scans;
 mod skip_locked;
 mod tables;
+mod tickets;
 mod ties;
 mod timestamps;
 mod watches;

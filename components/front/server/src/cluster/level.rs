@@ -1,6 +1,7 @@
 //! A store's heartbeats tell its levels, and their answers raise the level of its data directory (C17).
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use client::PdClient;
@@ -16,12 +17,14 @@ pub(crate) struct DataLevel {
     data_dir: PathBuf,
     /// The level that the directory is known to demand.
     written: AtomicU32,
+    /// The level that the cluster is known to have reached. Features of this process read it.
+    reached: Arc<AtomicU32>,
     logger: Logger,
 }
 
 impl DataLevel {
-    pub(crate) fn new(data_dir: PathBuf, logger: Logger) -> Self {
-        Self { written: demanded_level(&data_dir).into(), data_dir, logger }
+    pub(crate) fn new(data_dir: PathBuf, reached: Arc<AtomicU32>, logger: Logger) -> Self {
+        Self { written: demanded_level(&data_dir).into(), data_dir, reached, logger }
     }
 
     /// Makes any call of the agent.
@@ -31,6 +34,9 @@ impl DataLevel {
             (stats.program_level, stats.data_level) = (level::NEWEST, written);
         }
         let outcome = call(pd, request).await;
+        if let Ok(Answer::StoreHeartbeat(answer)) = &outcome {
+            self.reached.fetch_max(answer.reached_level, Ordering::Relaxed);
+        }
         if let Ok(Answer::StoreHeartbeat(answer)) = &outcome
             && answer.level > written
         {

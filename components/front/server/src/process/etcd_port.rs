@@ -2,6 +2,7 @@
 
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use client::PdClient;
@@ -73,6 +74,7 @@ pub(super) struct EtcdParts<'a> {
     pub(super) admin: &'a AdminClient,
     pub(super) connections: ConnectionMetrics,
     pub(super) used_bytes: IntGauge,
+    pub(super) level: Arc<AtomicU32>,
     pub(super) logger: &'a Logger,
 }
 
@@ -101,6 +103,7 @@ impl EtcdPort {
             admin,
             connections,
             used_bytes,
+            level,
             logger,
         } = parts;
         let ident = store.ident();
@@ -115,6 +118,7 @@ impl EtcdPort {
             has_local_reads: config.etcd.local_reads,
             history_period: txn::GcConfig { life_time: config.gc.life_time(), ..Default::default() }.look_period(),
             ring_bytes: config.etcd_ring_bytes() as usize,
+            level,
         };
         let metrics = (EtcdMetrics::new(registry, ident.store), LeaseMetrics::new(registry, ident.store));
         let front = Front::start(client, settings, metrics, logger.clone());

@@ -408,6 +408,7 @@ async fn start(
     handle.attach_slow_log(activity.slow_log());
     services.bridge.report_to(&activity);
     let connections = ConnectionMetrics::new(registry, Some(ident.store));
+    let reached_level = Arc::default();
     let etcd = etcd_port.zip(transactions.as_ref()).map(|(port, transactions)| {
         port.serve(EtcdParts {
             config,
@@ -423,6 +424,7 @@ async fn start(
             security: security.clone(),
             connections: connections.clone(),
             used_bytes,
+            level: Arc::clone(&reached_level),
             logger: &logger,
         })
     });
@@ -489,7 +491,7 @@ async fn start(
         let (data_dir, logger) = (data_dir.clone(), logger.clone());
         async move { note_copy(&data_dir, objection.await, &logger) }
     }));
-    let level = DataLevel::new(config.server.data_dir.clone(), logger.clone());
+    let level = DataLevel::new(config.server.data_dir.clone(), reached_level, logger.clone());
     let reports = drive(agent, news, pd, level, rebuilder.flatten(), clock).map(|()| NodeError::Rebuilds);
     runtime.spawn(Arc::clone(&observer).supervise("the agent", Arc::clone(&observer).fail_with(reports)));
     info!(logger, "store serves"; "address" => &ports.address, "status_address" => &ports.status_address);

@@ -48,6 +48,8 @@ pub struct StoreAnswer {
     pub bounds: Bounds,
     /// The cluster's level, to be kept on disk too (C17).
     pub level: u32,
+    /// The level that all stores have on their disks. Features wait for this one.
+    pub reached_level: u32,
     /// What it does for a repair (H5).
     pub repair: Repair,
 }

@@ -14,6 +14,7 @@ use super::range_lock::Stage;
 use crate::key;
 use crate::lock_view::LockView;
 use crate::message::{Answer, Request};
+use crate::state::Mvcc;
 use crate::tenure::Memory;
 
 /// No row, and no wait.
@@ -50,7 +51,7 @@ pub(super) fn encode_ranges(ranges: &[kvrpcpb::KeyRange]) -> Vec<KeyRange> {
     ranges.iter().map(|range| key::encode_range(&range.start_key, &range.end_key)).collect()
 }
 
-pub(super) fn declare(memory: &Memory, request: &Request, progress: &mut CommandProgress) -> Access {
+pub(super) fn declare(mvcc: &Mvcc, memory: &Memory, request: &Request, progress: &mut CommandProgress) -> Access {
     read_timestamps(request).into_iter().for_each(|timestamp| memory.raise_max_ts(timestamp));
     if progress.rows.is_empty() {
         progress.rows = rows(request);
@@ -81,6 +82,12 @@ pub(super) fn declare(memory: &Memory, request: &Request, progress: &mut Command
             // Before the look at the latches, like max_ts (N5).
             memory.raise_fence(retire.start_ts);
             Access::Scan { ranges: encode_ranges(&retire.ranges), at: retire.start_ts }
+        }
+        Request::Seal(seal) => {
+            // Before the look at the latches too (X17).
+            seal.leases.iter().for_each(|lease| mvcc.seals().raise(*lease, Timestamp(seal.start_ts)));
+            // A command with an older ticket may have any start timestamp.
+            Access::Read { rows, at: moment(if planted!("seal-passes-latch") { seal.start_ts } else { u64::MAX }) }
         }
         // These block readers only to save them the answer "locked".
         Request::Commit(commit) => Access::Write { rows, blocks_from: Some(commit.start_version) },
@@ -126,7 +133,7 @@ pub(super) fn view(memory: &Memory, request: &Request, progress: &CommandProgres
         LockView::of_reader(table.stored_in(&[range]), unstored)
     };
     match request {
-        Request::Get(_) | Request::BatchGet(_) => reading(table.stored_among(rows)),
+        Request::Get(_) | Request::BatchGet(_) | Request::Seal(_) => reading(table.stored_among(rows)),
         Request::Scan(scan) => reading(table.stored_in(&[scan_range(scan)])),
         Request::Validate(validate) => reading(table.stored_in(&encode_ranges(&validate.ranges))),
         Request::Changes(changes) => reading(table.stored_in(&[changes_range(changes)])),
@@ -157,6 +164,7 @@ fn rows(request: &Request) -> Vec<Bytes> {
         Request::HeartBeat(beat) => vec![key::encode(&beat.primary_lock)],
         Request::CheckTxnStatus(check) => vec![key::encode(&check.primary_key)],
         Request::BatchGet(get) => encode(&get.keys),
+        Request::Seal(seal) => encode(&seal.keys),
         Request::Commit(commit) => encode(&commit.keys),
         Request::BatchRollback(rollback) => encode(&rollback.keys),
         Request::CheckSecondaryLocks(check) => encode(&check.keys),
@@ -220,6 +228,7 @@ impl Request {
             Self::Command(command) => [command.start_ts, 0, 0],
             Self::Group(group) => [group.commands.iter().map(|command| command.start_ts).max().unwrap_or(0), 0, 0],
             Self::Retire(retire) => [retire.start_ts, 0, 0],
+            Self::Seal(seal) => [seal.start_ts, 0, 0],
             _ => [0; 3],
         };
         read_timestamps(self)

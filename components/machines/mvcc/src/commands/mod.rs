@@ -72,7 +72,7 @@ impl Layer for Mvcc {
             return group.declare(self, memory, request);
         }
         let access =
-            if progress.refusal.is_some() { access::NOTHING } else { access::declare(memory, request, progress) };
+            if progress.refusal.is_some() { access::NOTHING } else { access::declare(self, memory, request, progress) };
         progress.gaps = scan::GapRole::of(self, memory, request, &access);
         access
     }
@@ -287,6 +287,7 @@ fn evaluate(context: Context<'_>, request: &Request, progress: &mut CommandProgr
             group.evaluate(context, request, &mut progress.pending)?.map(Answer::Group)
         }
         Request::Retire(request) => group::retire(context, request, progress)?.map(Answer::Retire),
+        Request::Seal(request) => group::seal(context, request, progress)?.map(Answer::Seal),
         Request::Renewal(request) => Step::Answer(Answer::Renewal(group::last_renewal(context, request))),
         Request::Command(_) => return Err(errors::abort("a command runs only in a group").into()),
         Request::News(_) | Request::Poll(_) => {
@@ -338,6 +339,7 @@ fn refusal(request: &Request, error: Box<KeyError>) -> Result<Answer, RequestErr
         | Request::Command(_)
         | Request::Group(_)
         | Request::Retire(_)
+        | Request::Seal(_)
         | Request::Renewal(_)
         | Request::Changes(_) => {
             return Err(RequestError::Invalid { reason: error.abort });

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures::channel::oneshot;
 use layer::Step;
 use proto::kvrpcpb::{KvPair, LockInfo};
+use proto::txn::leased_keys;
 use types::KeyRange;
 
 use super::at_replica::ReplicaRead;
@@ -51,6 +52,7 @@ pub struct CommandProgress {
     pub(super) gaps: GapRole,
     pub(super) pairs: Vec<KvPair>,
     pub(super) locks: Vec<LockInfo>,
+    pub(super) leased: Vec<leased_keys::Key>,
     /// The question to the store's resolver.
     pub(super) resolving: Option<oneshot::Receiver<Outcome>>,
     pub(super) wait: Option<Box<Wait>>,

@@ -8,8 +8,6 @@ use types::KeyRange;
 
 /// The length of each value that a client puts. No two puts have the same value.
 pub(crate) const VALUE_BYTES: usize = 8;
-/// The name of the one election.
-pub(crate) const ELECTION: &str = "leader";
 
 /// A step of a client. `call` and `stream` are numbers that are unique in the run.
 #[derive(Clone, Debug)]
@@ -18,7 +16,7 @@ pub enum EtcdEvent {
     Calls(u64),
     /// The call has succeeded. A Range is shown as a Txn with one operation.
     Answered(u64, Arc<(TxnRequest, TxnResponse)>),
-    /// An answer says that a key leads the election, or that the lease of such a key lives.
+    /// An answer says that a key leads its election or owns its lock, or that the lease of such a key lives.
     Leads {
         /// The key.
         key: Bytes,

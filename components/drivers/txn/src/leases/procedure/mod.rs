@@ -14,6 +14,7 @@ use types::{KeyRange, Timestamp};
 
 pub(super) use self::own::{GRANT, RENEW, RENEW_ON_CREDIT, REVOKE, decode, encode};
 pub use self::runner::procedures;
+pub(super) use self::submit::Submitted;
 use crate::error::Error;
 use crate::leases::Leases;
 use crate::ranges::{joined, only};

@@ -21,12 +21,13 @@ use types::{
 use super::{Answering, GRANT, Procedure, RENEW, RENEW_ON_CREDIT, REVOKE};
 use crate::client::Client;
 use crate::leases::Leases;
+use crate::leases::tickets::TICKET;
 use crate::oracle::Oracle;
 use crate::transaction::{Transaction, TxnOptions};
 
 /// The procedures of leases and some others, in the form that the layer takes.
 pub fn procedures(others: &[Procedure]) -> Procedures {
-    let known: Arc<[Procedure]> = [&[GRANT, RENEW, RENEW_ON_CREDIT, REVOKE], others].concat().into();
+    let known: Arc<[Procedure]> = [&[GRANT, RENEW, RENEW_ON_CREDIT, REVOKE, TICKET], others].concat().into();
     Box::new(move || {
         let known = Arc::clone(&known);
         let closed = Arc::new(ClosedCluster::default());

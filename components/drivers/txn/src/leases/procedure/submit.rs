@@ -1,9 +1,9 @@
 //! Calls a stored procedure at the leader, with retries (N4).
 
 use bytes::Bytes;
-use proto::txn::CommandRequest;
 use proto::txn::command_response::Outcome;
-use types::{RequestError, Timestamp};
+use proto::txn::{CommandRequest, Tickets};
+use types::{RequestError, Timestamp, planted};
 
 use super::{Done, Footprint, Procedure, RENEW, RENEW_ON_CREDIT};
 use crate::cluster::pause_after;
@@ -20,6 +20,15 @@ use crate::transaction::{Transaction, TxnOptions};
 const MAX_OBSTACLES: usize = 4;
 const FENCED: RequestError = RequestError::ServerIsBusy { reason: "the region's leader changes again and again" };
 
+/// How a command has ended. Only `Done` has had an effect.
+pub enum Submitted {
+    Done(Done),
+    /// It must run as a transaction.
+    Unfit,
+    /// It needs new tickets (X17).
+    Sealed,
+}
+
 impl Leases {
     /// Has the leader run a procedure. After `None` nothing has happened, and the caller must run a transaction: for
     /// example, the keys lie in several regions.
@@ -32,6 +41,18 @@ impl Leases {
         argument: Bytes,
         footprint: &Footprint,
     ) -> Result<Option<Done>, Error> {
+        let submitted = self.submit_with(procedure, argument, footprint, None).await?;
+        Ok(if let Submitted::Done(done) = submitted { Some(done) } else { None })
+    }
+
+    /// Each try has a new start timestamp, and the same tickets.
+    pub(in crate::leases) async fn submit_with(
+        &self,
+        procedure: Procedure,
+        argument: Bytes,
+        footprint: &Footprint,
+        tickets: Option<Tickets>,
+    ) -> Result<Submitted, Error> {
         let mut command = CommandRequest {
             procedure: procedure.number,
             argument,
@@ -41,6 +62,7 @@ impl Leases {
             passes_full_disk: procedure.passes_full_disk,
             is_renewal: [RENEW.number, RENEW_ON_CREDIT.number].contains(&procedure.number),
             has_credit: procedure.number == RENEW_ON_CREDIT.number,
+            tickets,
             ..Default::default()
         };
         let cluster = self.client().cluster();
@@ -61,15 +83,19 @@ impl Leases {
                     is_slow |= matches!(error, RequestError::Undetermined { .. });
                     pause_after(error, &mut retry).await?;
                 }
-                Tried::Found(at) => return self.replay(procedure, command.argument, at).await.map(Some),
+                Tried::Found(at) => return self.replay(procedure, command.argument, at).await.map(Submitted::Done),
                 Tried::Answered(Outcome::Done(done)) => {
                     let at = Timestamp(done.commit_ts);
-                    return Ok(Some(Done { at, answer: done.answer, has_written: done.has_written }));
+                    return Ok(Submitted::Done(Done { at, answer: done.answer, has_written: done.has_written }));
                 }
                 Tried::Answered(Outcome::Fence(above)) => {
                     fence = Timestamp(above);
                     retry.pause_or(FENCED).await?;
                 }
+                Tried::Answered(Outcome::Sealed(above)) => match &mut command.tickets {
+                    Some(tickets) if planted!("repeat-renews-ticket") => tickets.commit_ts = above + 1,
+                    _ => return Ok(Submitted::Sealed),
+                },
                 Tried::Answered(Outcome::Again(_)) => obstacles += 1,
                 Tried::Answered(Outcome::Locked(lock)) => {
                     obstacles += usize::from(lock.lock_version != last_holder);
@@ -87,7 +113,7 @@ impl Leases {
                 }
             }
         }
-        Ok(None)
+        Ok(Submitted::Unfit)
     }
 
     /// Makes a lost answer anew (N5). No other write of the command's keys has its timestamp, so the snapshot just

@@ -95,7 +95,10 @@ impl Transactions {
         let Parts { store, client, unstarted, tasks, .. } = &*self.0;
         let Some((mvcc, queue)) = unstarted.lock().take() else { return };
         tasks.get_or_init(|| {
-            (config.clone(), txn::start(client, *store, mvcc, queue, config, &[etcd::TXN, etcd::COMPACT], logger))
+            (
+                config.clone(),
+                txn::start(client, *store, mvcc, queue, config, &[etcd::TXN, etcd::TXN_APART, etcd::COMPACT], logger),
+            )
         });
     }
 

@@ -106,7 +106,7 @@ pub(super) fn judge(access: &Access, request: &mut Request, is_from_tikv: bool) 
             read(access, retire.ranges.iter().map(keys_of))?;
         }
         Request::Renewal(renewal) => write(access, [&renewal.key])?,
-        Request::Gc(_) | Request::Detect(_) | Request::Group(_) => access.judge(Need::Root)?,
+        Request::Gc(_) | Request::Detect(_) | Request::Group(_) | Request::Seal(_) => access.judge(Need::Root)?,
     }
     Ok(Way::Direct)
 }

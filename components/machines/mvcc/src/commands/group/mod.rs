@@ -7,6 +7,7 @@
 mod pass;
 mod queue;
 mod retire;
+mod seal;
 
 use std::collections::BTreeMap;
 
@@ -21,6 +22,7 @@ use types::{Growth, Instant, KeyRange, RequestError, Timestamp, planted, success
 use self::pass::{Latched, Left, Pass, needs_room};
 pub(super) use self::queue::{enqueue, last_renewal};
 pub(super) use self::retire::retire;
+pub(super) use self::seal::seal;
 use super::access::{NOTHING, encode_ranges};
 use super::prewrite::{VERSION_VALUE_BYTES, kind};
 use super::walk::Walk;

@@ -9,7 +9,7 @@ use engine::EngineError;
 use layer::ReadError;
 use proto::kvrpcpb::{BatchGetResponse, GetResponse, KvPair, Op, ScanRequest, ScanResponse};
 use proto::txn::command_response::{Done, Outcome};
-use proto::txn::{CommandRequest, GroupRequest};
+use proto::txn::{CommandRequest, GroupRequest, Tickets};
 use types::{KeyRange, Timestamp, planted};
 
 use super::{Group, LOOK_AT, MAX_LOOKS};
@@ -121,6 +121,7 @@ impl<'a, 'b> Pass<'a, 'b> {
         if command.start_ts <= fence.0 {
             return Err(Outcome::Fence(fence.0).into());
         }
+        command.tickets.iter().try_for_each(|tickets| self.check_tickets(tickets))?;
         let effect = if command.mutations.is_empty() { self.call(runner, command, at)? } else { self.commit(command)? };
         let checked = self.check_writes(command, &effect);
         for mutation in effect.mutations.iter().filter(|_| checked.is_ok() || planted!("group-shows-refused")) {
@@ -128,6 +129,15 @@ impl<'a, 'b> Pass<'a, 'b> {
         }
         planted!("group-shows-refused", checked = if self.first == LOOK_AT { Ok(()) } else { checked });
         checked.map(|()| effect)
+    }
+
+    /// Under the latches, so a `Seal` either has raised its seal, or waits for the batch. The fence lies above the
+    /// seals that earlier leaders have got (X17).
+    fn check_tickets(&self, tickets: &Tickets) -> Result<(), Left> {
+        let fence = if planted!("ticket-outlives-tenure") { Timestamp::ZERO } else { self.context.memory.fence() };
+        let seals = tickets.leases.iter().map(|lease| self.context.mvcc.seals().of(*lease));
+        let Timestamp(sealed) = seals.fold(fence, Timestamp::max);
+        if tickets.commit_ts <= sealed { Err(Outcome::Sealed(sealed).into()) } else { Ok(()) }
     }
 
     /// A renewal on credit needs no timestamp, so it leaves with the look (X13). A lock may be a committed revoke.

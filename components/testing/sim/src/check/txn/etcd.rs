@@ -19,7 +19,7 @@ use types::{KeyRange, Timestamp};
 
 use super::history::History;
 use crate::check::{Violation, ensure};
-use crate::observation::etcd::{ELECTION, EtcdEvent, VALUE_BYTES};
+use crate::observation::etcd::{EtcdEvent, VALUE_BYTES};
 use crate::observation::txn::TxnEvent;
 
 const NAME: &str = "etcd";
@@ -79,7 +79,8 @@ impl Etcd {
         let model = Model::of(history)?;
         self.answered.iter().try_for_each(|exchange| model.judge(&exchange.0, &exchange.1))?;
         for (key, revision) in &self.leaders {
-            let queue = model.at(*revision).into_values().filter(|pair| pair.key.starts_with(ELECTION.as_bytes()));
+            let name = key.split_inclusive(|byte| *byte == b'/').next().unwrap_or_default();
+            let queue = model.at(*revision).into_values().filter(|pair| pair.key.starts_with(name));
             let oldest = queue.min_by_key(|pair| pair.create_revision).map(|pair| pair.key);
             ensure(NAME, oldest.as_ref() == Some(key), || {
                 format!("key {key:?} does not lead at revision {revision} of its answer, but {oldest:?}")
@@ -133,7 +134,7 @@ fn pair(event: &Event) -> &KeyValue {
     event.kv.as_ref().expect("each event has a key")
 }
 
-/// The checker `key-leases` judges leases.
+/// The checker `etcd-leases` judges leases.
 fn without_lease(pair: KeyValue) -> KeyValue {
     KeyValue { lease: 0, ..pair }
 }

@@ -1,5 +1,5 @@
 //! Processes with an etcd front and its clients: writers, readers of pages, callers of etcd's mutex, candidates,
-//! and a slow watcher. Callers give up at times.
+//! owners of leased keys, and a slow watcher. Callers give up at times.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -20,20 +20,23 @@ use proto::etcdserverpb::response_op::Response;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
     CampaignRequest, CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest,
-    LeaseRevokeRequest, PutRequest, RangeRequest, RangeResponse, RequestOp, ResponseHeader, ResponseOp, TxnRequest,
-    TxnResponse, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
+    LeaseRevokeRequest, ProclaimRequest, PutRequest, RangeRequest, RangeResponse, RequestOp, ResponseHeader,
+    ResponseOp, TxnRequest, TxnResponse, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
 };
-use types::{KeyRange, StoreId, successor};
+use types::{KeyRange, StoreId, level, successor};
 
 use super::clients::TxnClients;
 use super::user::User;
 use crate::check::txn::TxnEvent;
 use crate::node::txn::mix::Job;
-use crate::observation::etcd::{ELECTION, EtcdEvent, VALUE_BYTES};
+use crate::observation::etcd::{EtcdEvent, VALUE_BYTES};
 use crate::setup::shape::CLUSTER;
 
 const PROCESSES: u64 = 3;
 const KEYS: u64 = 6;
+/// The names of the election, and of the lock of the service Lock.
+const ELECTION: &str = "leader";
+const MUTEX: &str = "mutex";
 /// About the time of a transaction.
 const MOMENT: Duration = Duration::from_millis(20);
 const ANY_MEMORY: Budget<'static> = &|_| Ok(());
@@ -62,6 +65,8 @@ async fn work(user: Arc<User>, place: u64) {
         history_period: user.mix().gc.look_period(),
         // For a few events, for some dozen, or for all.
         ring_bytes: user.pick(&[1 << 10, 16 << 10, 1 << 20]),
+        // Stores learn the level at different times.
+        level: Arc::new(if user.one_in(6) { 0 } else { level::NEWEST }.into()),
     };
     let metrics = (EtcdMetrics::new(&Registry::new(), store), LeaseMetrics::new(&Registry::new(), store));
     let front = Front::start(&user.client, config, metrics, observe::discard_logger());
@@ -74,6 +79,7 @@ async fn work(user: Arc<User>, place: u64) {
                 0 => client.lock().boxed(),
                 1 => client.list().boxed(),
                 2 if client.user.one_in(2) => client.burst().boxed(),
+                4 => client.session().boxed(),
                 _ => client.change().boxed(),
             };
             client.user.or_give_up(call).await;
@@ -87,7 +93,7 @@ async fn work(user: Arc<User>, place: u64) {
             client.user.rest(MOMENT).await;
         }
     };
-    join(join_all((0..4).map(task)), watcher).await;
+    join(join_all((0..5).map(task)), watcher).await;
     // After the faults the mutex must serve, whatever its callers have dropped.
     while client.lock().await.is_err() {
         client.user.rest(10 * MOMENT).await;
@@ -130,9 +136,12 @@ impl Client {
         format!("key/{}", self.user.within(1, KEYS)).into()
     }
 
+    fn value(&self) -> Bytes {
+        format!("{:0VALUE_BYTES$}", self.user.number(Job::Blind)).into()
+    }
+
     fn put(&self, key: Bytes, lease: i64) -> Request {
-        let value = format!("{:0VALUE_BYTES$}", self.user.number(Job::Blind)).into();
-        Request::RequestPut(PutRequest { key, value, lease, prev_kv: true, ..Default::default() })
+        Request::RequestPut(PutRequest { key, value: self.value(), lease, prev_kv: true, ..Default::default() })
     }
 
     async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Error> {
@@ -215,7 +224,7 @@ impl Client {
     /// Campaigns, observes and renews while the lease is revoked. The key must lead at the revision of each answer.
     async fn campaign(&self) -> Result<(), Error> {
         let id = self.front.grant(LeaseGrantRequest { ttl: 2, id: 0 }, None).await?.id;
-        let value = format!("{:0VALUE_BYTES$}", self.user.number(Job::Blind)).into();
+        let value = self.value();
         let leads = |key: Bytes, header| self.tell(EtcdEvent::Leads { key, revision: revision(header) });
         let lead = async {
             let candidate =
@@ -247,6 +256,48 @@ impl Client {
         };
         let others = join(lead, observe).then(|_| std::future::pending::<()>());
         unless(others, revoke).await.transpose().map(drop)
+    }
+
+    /// Gives keys to a lease until it has ended. It is revoked meanwhile, or at times left to expire. The other clients
+    /// write these keys too, and so leave stale entries.
+    async fn session(&self) -> Result<(), Error> {
+        let id = self.front.grant(LeaseGrantRequest { ttl: 2, id: 0 }, None).await?.id;
+        let attach = async {
+            while self.is_working() && self.attach(id).await.is_ok() {
+                self.user.rest(self.user.pick(&[MOMENT, 20 * MOMENT])).await;
+            }
+        };
+        let revoke = async {
+            self.user.rest(50 * MOMENT).await;
+            if self.user.one_in(4) { Ok(()) } else { self.front.revoke(LeaseRevokeRequest { id }).await.map(drop) }
+        };
+        let own = async { while self.is_working() && self.own(id).await.is_ok() && self.user.one_in(2) {} };
+        join(revoke, join(attach, own)).await.0
+    }
+
+    async fn attach(&self, lease: i64) -> Result<(), Error> {
+        let key = self.key();
+        let is_new = Compare { key: key.clone(), target: CompareTarget::Create.into(), ..Default::default() };
+        let (compare, success) = match self.user.within(0, 3) {
+            0 => (vec![is_new], operations([self.put(key, lease)])),
+            1 => (Vec::new(), operations([self.put(key, lease), self.put(format!("own/{lease}").into(), lease)])),
+            _ => (Vec::new(), operations([self.put(key, lease)])),
+        };
+        self.txn(TxnRequest { compare, success, failure: Vec::new() }).await.map(drop)
+    }
+
+    /// Waits for the lock. Then unlocks it, or proclaims a value and resigns. The key must lead at each answer.
+    async fn own(&self, lease: i64) -> Result<(), Error> {
+        let request = CampaignRequest { name: MUTEX.into(), lease, value: self.value() };
+        let won = self.front.enlist(request, None).await?.win().await?;
+        let key = won.leader.clone().unwrap_or_default().key;
+        self.tell(EtcdEvent::Leads { key: key.clone(), revision: revision(won.header) });
+        if self.user.one_in(2) {
+            return self.front.unlock(key).await.map(drop);
+        }
+        let told = self.front.proclaim(ProclaimRequest { leader: won.leader.clone(), value: self.value() }).await?;
+        self.tell(EtcdEvent::Leads { key, revision: revision(told.header) });
+        self.front.resign(won.leader).await.map(drop)
     }
 
     /// One stream. It gets watches that begin now or a while ago, asks for progress, and is read with pauses.

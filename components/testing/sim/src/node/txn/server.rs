@@ -124,7 +124,15 @@ impl Server {
             let config = port.shared.mix.gc.clone();
             let logger = observe::discard_logger();
             tasks.get_or_init(|| {
-                txn::start(&client, life.cell.store, mvcc, queue, config, &[etcd::TXN, etcd::COMPACT, LIST], &logger)
+                txn::start(
+                    &client,
+                    life.cell.store,
+                    mvcc,
+                    queue,
+                    config,
+                    &[etcd::TXN, etcd::TXN_APART, etcd::COMPACT, LIST],
+                    &logger,
+                )
             });
             let has_reapers = port.shared.state.lock().has_reapers;
             let metrics = || LeaseMetrics::new(&Registry::new(), life.cell.store);

@@ -1,0 +1,154 @@
+//! Leased puts as two commands, for keys whose region lacks the records of the leases (X16, X17).
+//!
+//! An example: a client puts a key with lease 7. The first command finds that the lease lives, and writes a *ticket*
+//! for the key into the lease's list. The second command writes the key. A revoke between the two finds the ticket, and
+//! *seals* the lease at the key's leader, which then refuses the second command.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use prost::Message;
+use proto::txn::leased_keys::Key;
+use proto::txn::{LeasedKeys, SealRequest, Tickets};
+use types::{KeyRange, Timestamp, planted};
+
+use super::procedure::{Answering, Done, Footprint, Procedure, Submitted};
+use super::registry::Leases;
+use crate::claims::{Attachment, claims, leased};
+use crate::error::Error;
+use crate::lease_records::{Entry, LeaseId};
+use crate::resolver::LockResolver;
+use crate::snapshot::Snapshot;
+use crate::transaction::Transaction;
+
+/// After so many refusals of its tickets a write becomes a transaction.
+const MAX_REFUSALS: usize = 2;
+
+/// Takes `LeasedKeys`, and writes a ticket for each. Fails if one of the leases has ended.
+pub(super) const TICKET: Procedure = Procedure { number: 8, passes_full_disk: false, run: write_tickets };
+
+fn write_tickets<'a>(leases: &'a Leases, txn: &'a Transaction, argument: Bytes) -> Answering<'a> {
+    Box::pin(async move {
+        let malformed = || Error::aborted("a command for tickets is malformed");
+        for Key { key, lease } in LeasedKeys::decode(argument).map_err(|_| malformed())?.keys {
+            let lease = LeaseId(lease);
+            let ticket = leases.records.ticket(lease, &key).ok_or_else(malformed)?;
+            planted!("ticket-is-plain-entry", ticket = leases.records.listed(lease, &key));
+            txn.get(leases.records.living(lease)).await?.ok_or(Error::LeaseEnded { lease })?;
+            if planted!("ticket-not-rewritten") && txn.get(&ticket).await?.is_some() {
+                continue;
+            }
+            // Also if the ticket exists: a sweep that has sealed the lease before this command must lose a conflict.
+            txn.put(ticket, []);
+        }
+        Ok(Bytes::new())
+    })
+}
+
+impl Leases {
+    /// Whether the keys of a command share a region that lacks some records of the leases, as far as this client knows.
+    ///
+    /// # Errors
+    /// When the coordinator does not name the region.
+    pub async fn lie_apart(&self, footprint: &Footprint) -> Result<bool, Error> {
+        let Footprint { keys, ranges } = footprint;
+        let Some(any) = keys.first().or(ranges.first().map(|range| &range.start)) else { return Ok(false) };
+        let (_, region) = self.client.cluster().locate(any).await?;
+        Ok(!region.encloses(&KeyRange::prefix(self.records.prefix()))
+            && keys.iter().all(|key| region.contains(key))
+            && ranges.iter().all(|range| region.encloses(range)))
+    }
+
+    /// [`submit`](Self::submit) for a procedure that touches no record of a lease. It may put the keys of `attached`,
+    /// each with a value that names that lease. All stores must know tickets.
+    ///
+    /// # Errors
+    /// Those of a commit.
+    pub async fn submit_apart(
+        &self,
+        procedure: Procedure,
+        argument: Bytes,
+        footprint: &Footprint,
+        attached: &[(LeaseId, Bytes)],
+    ) -> Result<Option<Done>, Error> {
+        let mut needs_tickets = !attached.is_empty();
+        if planted!("owned-key-needs-no-ticket") && needs_tickets {
+            needs_tickets = leased(&self.snapshot().await?, vec![attached[0].1.clone()]).await?.is_empty();
+        }
+        for _ in 0..MAX_REFUSALS {
+            let tickets = if needs_tickets { self.take_tickets(attached).await? } else { None };
+            if needs_tickets && tickets.is_none() {
+                // A lease may have ended. Only the transaction knows whether a branch with that lease is taken.
+                let ended = Error::LeaseEnded { lease: attached[0].0 };
+                return if planted!("first-command-answers") { Err(ended) } else { Ok(None) };
+            }
+            match self.submit_with(procedure, argument.clone(), footprint, tickets).await? {
+                Submitted::Done(done) => {
+                    // An unused ticket stays, because another put of its key may rely on it.
+                    if planted!("failed-compare-unlists") && needs_tickets && !done.has_written {
+                        let txn = self.client.begin(Default::default()).await?;
+                        txn.delete(self.records.ticket(attached[0].0, &attached[0].1).unwrap_or_default());
+                        txn.commit().await?;
+                    }
+                    return Ok(Some(done));
+                }
+                Submitted::Unfit => break,
+                Submitted::Sealed => {}
+            }
+        }
+        Ok(None)
+    }
+
+    async fn take_tickets(&self, attached: &[(LeaseId, Bytes)]) -> Result<Option<Tickets>, Error> {
+        let leases = BTreeSet::from_iter(attached.iter().map(|(lease, _)| *lease));
+        let living = leases.iter().map(|lease| self.records.living(*lease));
+        let tickets = attached.iter().filter_map(|(lease, key)| self.records.ticket(*lease, key));
+        let footprint = Footprint { keys: living.chain(tickets).collect(), ranges: Vec::new() };
+        let keys = attached.iter().map(|(lease, key)| Key { key: key.clone(), lease: lease.0 }).collect();
+        let done = self.submit(TICKET, LeasedKeys { keys }.encode_to_vec().into(), &footprint).await?;
+        Ok(done.map(|done| Tickets { leases: leases.iter().map(|lease| lease.0).collect(), commit_ts: done.at.0 }))
+    }
+}
+
+/// [`claims`] for a transaction that will delete the entries. After this call, a key gets the lease of such an entry
+/// only by a write of an entry above the snapshot. A procedure cannot seal, so with a ticket it becomes a transaction.
+pub(super) async fn sealed_claims(
+    snapshot: &Snapshot,
+    listed: &[(Bytes, Bytes)],
+) -> Result<Vec<(Entry, Attachment)>, Error> {
+    let records = snapshot.cluster.lease_records()?;
+    let ticket = |name| records.entry(name).filter(|entry| entry.is_ticket);
+    let tickets = Vec::from_iter(listed.iter().filter_map(|(name, _)| ticket(name)));
+    if tickets.is_empty() {
+        return claims(snapshot, listed).await;
+    }
+    let named = seal(snapshot, &tickets).await?;
+    let plain = Vec::from_iter(listed.iter().filter(|(name, _)| ticket(name).is_none()).cloned());
+    let mut claims = claims(snapshot, &plain).await?;
+    for ticket in tickets {
+        let attachment = Attachment::of_ticket(&ticket, named.get(&ticket.key).copied());
+        claims.push((ticket, attachment));
+    }
+    Ok(claims)
+}
+
+/// Ends the tickets up to the snapshot. Gives the leases that the newest values of their keys name.
+async fn seal(snapshot: &Snapshot, tickets: &[Entry]) -> Result<BTreeMap<Bytes, u64>, Error> {
+    let leases = Vec::from_iter(BTreeSet::from_iter(tickets.iter().map(|ticket| ticket.lease.0)));
+    let request = |keys| SealRequest { leases: leases.clone(), start_ts: snapshot.timestamp().0, keys };
+    let mut resolver = LockResolver::new(&snapshot.cluster, Timestamp::ZERO);
+    let mut keys = Vec::from_iter(tickets.iter().map(|ticket| ticket.key.clone()));
+    let mut named = BTreeMap::new();
+    while !keys.is_empty() {
+        keys.sort();
+        keys.dedup();
+        let mut locks = Vec::new();
+        for response in snapshot.cluster.call_all::<SealRequest>(&keys, &request).await? {
+            named.extend(response.leased.into_iter().map(|Key { key, lease }| (key, lease)));
+            locks.extend(response.locks);
+        }
+        keys = locks.iter().map(|lock| lock.key.clone()).collect();
+        resolver.resolve(locks).await?;
+    }
+    Ok(named)
+}

@@ -1,0 +1,100 @@
+//! Lists with tickets and stale entries: the parts of a revoke, and the sweep (X18, X19). The simulator has the races.
+
+use bytes::Bytes;
+use mvcc::{Request, seals};
+use observe::{LeaseMetrics, Registry};
+use types::{ClusterId, KeyRange, StoreId};
+
+use super::leases::begin;
+use super::world::{SECOND, World};
+use crate::{LeaseId, Leases};
+
+const ID: LeaseId = LeaseId(7);
+
+fn world() -> (World, Leases) {
+    let mut world = World::new(&["etcd/l/"]);
+    let leases = Leases::new(&world.shared.client(), ClusterId(1), seals::LEASES.into());
+    world.run(leases.grant_to(ID, 3600 * SECOND, &[])).unwrap();
+    (world, leases)
+}
+
+/// Lists keys with a plain entry, a ticket, or both. The value of a stale key names no lease afterwards.
+fn list(world: &mut World, leases: &Leases, name: &str, count: usize, [is_plain, has_ticket, is_stale]: [bool; 3]) {
+    let txn = begin(world, leases);
+    for number in 0..count {
+        let key = Bytes::from(format!("etcd/k/{name}{number:03}"));
+        if is_plain {
+            world.run(txn.put_listed(&key, &[seals::FORMAT, 0, 1, 7], ID)).unwrap();
+        }
+        if has_ticket {
+            txn.put(leases.records().ticket(ID, &key).unwrap(), []);
+        }
+        txn.put(key, [seals::FORMAT, 0, 1, if is_stale { 0 } else { 7 }]);
+    }
+    world.run(txn.commit()).unwrap();
+}
+
+fn count(world: &mut World, leases: &Leases, prefix: &str) -> usize {
+    let txn = begin(world, leases);
+    world.run(txn.scan(KeyRange::prefix(prefix), usize::MAX)).unwrap().len()
+}
+
+/// How many keys each transaction of a revoke deletes, if it deletes any.
+fn revoke(world: &mut World, leases: &Leases) -> Vec<usize> {
+    let mut deleted = Vec::new();
+    let mut is_done = false;
+    while !is_done {
+        let before = count(world, leases, "etcd/k/");
+        let txn = begin(world, leases);
+        is_done = world.run(leases.revoke_in(&txn, ID)).unwrap();
+        world.run(txn.commit()).unwrap();
+        deleted.extend(Some(before - count(world, leases, "etcd/k/")).filter(|count| *count > 0));
+    }
+    assert_eq!(count(world, leases, "etcd/l/"), 0, "no record stays");
+    deleted
+}
+
+#[test]
+fn neither_stale_nor_double_entries_divide_a_revoke() {
+    let (mut world, leases) = world();
+    list(&mut world, &leases, "a", 10, [true, true, false]);
+    list(&mut world, &leases, "b", 40, [true, false, true]);
+    list(&mut world, &leases, "c", 40, [false, true, true]);
+    list(&mut world, &leases, "d", 6, [false, true, false]);
+    assert_eq!(world.run(leases.keys(ID, 99)).unwrap().len(), 16);
+    assert_eq!(revoke(&mut world, &leases), [16]);
+}
+
+#[test]
+fn a_revoke_of_many_keys_with_tickets_has_bounded_parts() {
+    let (mut world, leases) = world();
+    list(&mut world, &leases, "a", 5, [false, true, true]);
+    list(&mut world, &leases, "b", 40, [false, true, false]);
+    assert_eq!(revoke(&mut world, &leases), [16, 16, 8]);
+}
+
+/// A store of an earlier release knows no seal.
+#[test]
+fn a_long_list_without_a_ticket_takes_no_seal() {
+    let (mut world, leases) = world();
+    list(&mut world, &leases, "a", 20, [true, false, false]);
+    list(&mut world, &leases, "b", 20, [true, false, true]);
+    assert_eq!(revoke(&mut world, &leases), [16, 4]);
+    assert_eq!(world.count(|request| matches!(request, Request::Seal(_))), 0);
+}
+
+#[test]
+fn the_reaper_sweeps_the_old_stale_entries_of_all_pages() {
+    let (mut world, leases) = world();
+    let metrics = LeaseMetrics::new(&Registry::new(), StoreId(1));
+    let _reaper = leases.clone().with_sweep(10 * SECOND).start_reaper(metrics.clone(), &observe::discard_logger());
+    list(&mut world, &leases, "a", 300, [false, true, false]);
+    list(&mut world, &leases, "b", 3, [true, false, false]);
+    list(&mut world, &leases, "c", 200, [true, true, true]);
+    world.pass(15 * SECOND);
+    list(&mut world, &leases, "young", 2, [false, true, true]);
+    world.pass(8 * SECOND);
+    assert_eq!(metrics.swept.get(), 400);
+    assert_eq!([count(&mut world, &leases, "etcd/l/k/"), count(&mut world, &leases, "etcd/l/o/")], [305, 3]);
+    assert_eq!(world.run(leases.keys(ID, 999)).unwrap().len(), 303);
+}
