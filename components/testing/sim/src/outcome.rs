@@ -36,6 +36,10 @@ pub struct Report {
     pub operations: u64,
     /// How many transactions with writes were acknowledged.
     pub transactions: u64,
+    /// How many commands with tickets the etcd fronts have sent (X16).
+    pub tickets: u64,
+    /// How many seals they have sent (X17).
+    pub seals: u64,
     /// What became of the pessimistic locks in the leaders' memory.
     pub locks: LockCounts,
     /// What the simulator's own watchers have got.
@@ -81,6 +85,8 @@ pub(crate) fn caught(
                 successors: ledger.regions().filter(|(_, region)| region.is_successor).count() as u64,
                 operations: simulation.clients.workload.as_ref().map_or(0, |workload| workload.tally().served()),
                 transactions: simulation.world.transactions.as_ref().map_or(0, Transactions::commits),
+                tickets: with_state(&simulation.world, |state| state.tickets).unwrap_or_default(),
+                seals: with_state(&simulation.world, |state| state.seals).unwrap_or_default(),
                 locks: with_state(&simulation.world, |state| state.lock_counts()).unwrap_or_default(),
                 watches: with_state(&simulation.world, |state| state.watchers.counts).unwrap_or_default(),
                 full_disks: simulation.clients.workload.as_ref().map_or(0, |workload| workload.tally().full_disks),

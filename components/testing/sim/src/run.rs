@@ -69,7 +69,10 @@ fn prepare_cluster(settings: &Settings) -> Simulation {
     let stores = if is_disaster { settings.stores.max(3) + 2 * fate.place(2) } else { settings.stores };
     let is_idle = settings.profile == Profile::Idle;
     let regions = if is_idle { (settings.regions * IDLE_REGIONS).min(1000) } else { settings.regions };
-    let shape = Shape::draw(stores, regions, &mut Dice::fork(seed, "shape", 0));
+    let mut shape = Shape::draw(stores, regions, &mut Dice::fork(seed, "shape", 0));
+    if settings.feature == Some(Feature::Etcd) {
+        shape = shape.with_etcd_borders(&mut Dice::fork(seed, "borders", 0));
+    }
     let mut shape = shape.with_kind(settings.api.kind(settings.profile));
     shape.preempts_apply = settings.profile == Profile::Clock;
     shape.store.split = draw_splits(&mut Dice::fork(seed, "splitting", 0));

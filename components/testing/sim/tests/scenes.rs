@@ -305,6 +305,16 @@ scenes! {
     callers_give_up_behind_a_range_lock: 1;
     // A key joins a dying lease, or a lock has two owners (X9, F2, F3).
     leases_and_locks_are_contended: 1;
+    // A leased put across regions is a transaction, or one within a region takes two commands (X16).
+    leased_writes_are_commands: 1;
+    // A key outlives its lease, or a revoke deletes a foreign key (X16 to X19).
+    a_put_is_late_for_a_revoke: 1;
+    an_old_seal_comes_late: 1;
+    a_put_overtakes_a_seal: 1;
+    keys_leave_before_a_revoke: 1;
+    puts_race_a_sweep: 1;
+    compares_fail_beside_tickets: 1;
+    a_list_is_long_and_stale: 1;
     // Stores with equally slow disks take the leaders from each other (P12).
     all_disks_are_slow: 2;
     all_disks_are_slow_under_the_coordinator: 1;

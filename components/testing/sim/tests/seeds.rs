@@ -184,6 +184,24 @@ fn watchers_under_faults() {
     );
 }
 
+/// Leased puts must cross borders often enough to prove something.
+#[test]
+fn etcd_fronts_under_faults() {
+    let mut tickets = 0;
+    let mut seals = 0;
+    let profiles = [Profile::Calm, Profile::Crash, Profile::Network, Profile::Everything];
+    for (seed, profile) in (0..12).zip(profiles.into_iter().cycle()) {
+        let feature = Some(Feature::Etcd);
+        let report =
+            run(&Settings { api: Api::Txn, feature, regions: 6, steps: 60_000, ..Settings::new(seed, profile) });
+        let report = report.unwrap_or_else(|failure| panic!("seed {seed} {profile}: {}", failure.what));
+        println!("seed {seed} {profile}: {} commands with tickets, {} seals", report.tickets, report.seals);
+        tickets += report.tickets;
+        seals += report.seals;
+    }
+    assert!(tickets > 100 && seals > 20, "{tickets} commands with tickets, {seals} seals");
+}
+
 #[test]
 fn either_client_wins_an_open_cluster() {
     let (mut raw, mut transactional) = (false, false);

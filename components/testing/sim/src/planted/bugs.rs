@@ -511,6 +511,59 @@ bugs! {
         "A progress request is answered with its own timestamp, although later events were sent.",
         &[("etcd", "goes back")];
 
+    // Leased puts as two commands.
+    a_revoke_without_a_seal: "revoke-unfenced", "X18", Calm in a_put_is_late_for_a_revoke,
+        "A revoke only reads the keys of its tickets, and a put on its way lands afterwards.",
+        &[("etcd-leases", "after the end")];
+    a_revoke_that_knows_no_tickets: "revoke-needs-ownership", "X18", Calm in keys_leave_before_a_revoke,
+        "A revoke deletes only keys with a record `o/key`, as earlier releases do.",
+        &[("etcd-leases", "outlives its lease")];
+    a_revoke_that_trusts_its_list: "revoke-trusts-list", "X18", Calm in keys_leave_before_a_revoke,
+        "A revoke deletes the key of a stale ticket.",
+        &[("etcd-leases", "the foreign key")];
+    stale_entries_that_count: "stale-entries-count", "X18", Calm in a_list_is_long_and_stale,
+        "Stale entries divide the revoke of two keys.",
+        &[("etcd-leases", "in 2 revisions")];
+    a_sweep_without_a_seal: "sweep-unfenced", "X19", Calm in puts_race_a_sweep,
+        "A sweep removes the ticket of a put that is on its way.",
+        &[("etcd-leases", "outlives its lease")];
+    a_blind_sweep: "sweep-blind", "X19", Calm in puts_race_a_sweep,
+        "A sweep removes a ticket that was written again after its seal.",
+        &[("etcd-leases", "outlives its lease")];
+    a_seal_that_reads_at_the_start: "seal-reads-at-start", "X17", Calm in a_put_overtakes_a_seal,
+        "A seal misses a put that has committed after the start of the revoke.",
+        &[("etcd-leases", "outlives its lease")];
+    a_seal_that_passes_a_latch: "seal-passes-latch", "X17", Calm in a_put_overtakes_a_seal,
+        "A seal waits only for the commands that have started before the revoke.",
+        &[("etcd-leases", "outlives its lease")];
+    a_seal_that_passes_a_lock: "seal-passes-lock", "X17", Calm in keys_leave_before_a_revoke,
+        "A seal reads the value below the lock of a committed transaction.",
+        &[("etcd-leases", "the foreign key")];
+    a_seal_that_goes_back: "seal-goes-back", "X17", Calm in an_old_seal_comes_late,
+        "A late seal replaces a newer one.",
+        &[("etcd-leases", "after the end")];
+    a_ticket_that_outlives_a_tenure: "ticket-outlives-tenure", "X17", Calm in a_put_is_late_for_a_revoke,
+        "A new leader takes a ticket that the old one has sealed.",
+        &[("etcd-leases", "after the end")];
+    a_repeat_that_renews_its_ticket: "repeat-renews-ticket", "X17", Calm in a_put_is_late_for_a_revoke,
+        "A refused command is sent again with a new timestamp, and without a new ticket.",
+        &[("etcd-leases", "after the end")];
+    a_ticket_that_is_not_rewritten: "ticket-not-rewritten", "X16", Calm in puts_race_a_sweep,
+        "A put relies on an old ticket, which a sweep is about to remove.",
+        &[("etcd-leases", "outlives its lease")];
+    a_ticket_that_is_a_plain_entry: "ticket-is-plain-entry", "X16", Calm in a_put_is_late_for_a_revoke,
+        "The first command writes the entry of a transaction, which a revoke does not seal.",
+        &[("etcd-leases", "after the end")];
+    an_owned_key_without_a_ticket: "owned-key-needs-no-ticket", "X16", Calm in a_put_is_late_for_a_revoke,
+        "A put takes no ticket for a key that has its lease already.",
+        &[("etcd-leases", "after the end")];
+    a_failed_compare_that_unlists: "failed-compare-unlists", "X16", Calm in compares_fail_beside_tickets,
+        "A Txn removes its unused ticket, which an earlier put needs.",
+        &[("etcd-leases", "outlives its lease")];
+    a_first_command_that_answers: "first-command-answers", "X16", Calm in compares_fail_beside_tickets,
+        "An ended lease fails a Txn whose branch with that lease is not taken.",
+        &[("scene", "LeaseNotFound")];
+
     // Key leases and locks.
     a_revoke_without_a_validation: "revoke-unvalidated", "X9", Calm in leases_and_locks_are_contended,
         "A revoke does not validate the list of keys, so a key joins a dying lease.",

@@ -33,6 +33,12 @@ pub(super) enum Mishap {
     HoldsTimestamps,
     /// Commands are refused, as by a store of release 0.3.
     RefusesCommands,
+    /// The second command of a leased put waits. It leaves with a new start timestamp, as a repeat would.
+    HoldsSecondCommands,
+    /// Seals wait before they leave.
+    HoldsSeals,
+    /// The answers of seals wait before they arrive.
+    HoldsSealed,
 }
 
 /// A client's connections, with a mishap.
@@ -42,6 +48,8 @@ pub(super) struct Tap {
     links: Arc<dyn Links<Mvcc>>,
     oracle: Arc<dyn Oracle>,
     mishap: Arc<Mutex<Mishap>>,
+    /// The commands and prewrites that have passed.
+    writes: Arc<Mutex<usize>>,
 }
 
 /// A transaction whose steps the checkers see.
@@ -59,6 +67,11 @@ impl Tap {
         *self.mishap.lock() = mishap;
     }
 
+    /// How many commands and prewrites have passed since the last call.
+    pub(super) fn take_writes(&self) -> usize {
+        std::mem::take(&mut self.writes.lock())
+    }
+
     async fn hold(&self, mishap: Mishap) {
         while *self.mishap.lock() == mishap {
             self.executor.sleep_until(self.executor.now() + POLL_INTERVAL).await;
@@ -71,10 +84,18 @@ impl Links<Mvcc> for Tap {
         self.links.locate(seek)
     }
 
-    fn send(&self, to: StoreId, call: Call<Request>) -> Reply<Answer> {
+    fn send(&self, to: StoreId, mut call: Call<Request>) -> Reply<Answer> {
         let tap = self.clone();
         Box::pin(async move {
             tap.hold(Mishap::HoldsRequests).await;
+            *tap.writes.lock() += usize::from(matches!(call.request, Request::Command(_) | Request::Prewrite(_)));
+            if let Request::Command(command) = &mut call.request
+                && command.procedure == etcd::TXN_APART.number
+                && *tap.mishap.lock() == Mishap::HoldsSecondCommands
+            {
+                tap.hold(Mishap::HoldsSecondCommands).await;
+                command.start_ts = tap.oracle.timestamps(1).await?.get();
+            }
             let loses = *tap.mishap.lock() == Mishap::LosesAnswers;
             match call.request {
                 Request::Command(_) if *tap.mishap.lock() == Mishap::RefusesCommands => {
@@ -82,6 +103,12 @@ impl Links<Mvcc> for Tap {
                 }
                 Request::HeartBeat(_) if loses => Err(BROKEN),
                 Request::Prewrite(_) if loses => tap.links.send(to, call).await.and(Err(BROKEN)),
+                Request::Seal(_) => {
+                    tap.hold(Mishap::HoldsSeals).await;
+                    let answer = tap.links.send(to, call).await;
+                    tap.hold(Mishap::HoldsSealed).await;
+                    answer
+                }
                 _ => tap.links.send(to, call).await,
             }
         })
@@ -119,7 +146,8 @@ impl StagedCluster<'_> {
         let executor = Arc::clone(executor);
         let links = Arc::clone(links);
         let oracle = Arc::clone(oracle);
-        let tap = Tap { executor: Arc::clone(&executor), links, oracle, mishap: Arc::new(Mutex::new(Mishap::None)) };
+        let mishap = Arc::new(Mutex::new(Mishap::None));
+        let tap = Tap { executor: Arc::clone(&executor), links, oracle, mishap, writes: Arc::default() };
         (Client::new(Host::new(executor, Arc::new(tap.clone())), Arc::new(tap.clone())), tap)
     }
 

@@ -40,6 +40,7 @@ mod rollbacks;
 mod slow_disks;
 mod stage;
 mod tenures;
+mod tickets;
 
 use std::time::Duration;
 
@@ -224,6 +225,14 @@ pub const SCENES: &[Scene] = &[
     scene!(groups::two_commit_commands_cross),
     scene!(groups::callers_give_up_behind_a_range_lock),
     scene!(key_leases::leases_and_locks_are_contended),
+    scene!(tickets::leased_writes_are_commands),
+    scene!(tickets::a_put_is_late_for_a_revoke),
+    scene!(tickets::an_old_seal_comes_late),
+    scene!(tickets::a_put_overtakes_a_seal),
+    scene!(tickets::keys_leave_before_a_revoke),
+    scene!(tickets::puts_race_a_sweep),
+    scene!(tickets::compares_fail_beside_tickets),
+    scene!(tickets::a_list_is_long_and_stale),
     scene!(bad_tables::a_leaders_table_is_damaged),
     scene!(bad_tables::only_damaged_replicas_are_left),
     scene!(bad_tables::all_replicas_are_damaged),

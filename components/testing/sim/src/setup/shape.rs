@@ -114,6 +114,14 @@ impl Shape {
         }
     }
 
+    /// The same cluster, as a rule with borders between the keys of the etcd port and its leases, or among them.
+    pub(crate) fn with_etcd_borders(mut self, dice: &mut Dice) -> Self {
+        let choices: [&[&str]; 5] = [&[], &[], &["etcd/l/"], &["etcd/k/m"], &["etcd/k/key/4", "etcd/k/n"]];
+        let borders = *dice.pick(&choices);
+        self.split_keys.splice(..0, borders.iter().copied().map(Bytes::from));
+        Self { regions: self.regions + borders.len(), ..self }
+    }
+
     /// The same cluster of another kind. Its borders were plain keys.
     pub(crate) fn with_kind(self, kind: ClusterKind) -> Self {
         let split_keys = self.split_keys.into_iter().map(|key| border(kind, key)).collect();

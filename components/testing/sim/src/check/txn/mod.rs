@@ -14,6 +14,7 @@
 //! | `garbage` | in the end no lock and no old version is left (T19, T20) |
 //! | `restore` | a log backup has the history at each of its times, and the cluster keeps the later changes (K13 to K15) |
 //! | `etcd` | calls and watches of etcd's API fit a model with rising revisions, of which no two writes share one (E1 to E7) |
+//! | `etcd-leases` | no key of etcd's API outlives its lease or joins it late, and a revoke deletes its own keys at once (X16 to X19) |
 //! | `key-leases` | no key lease ends early, no key outlives its lease, and a lock has one owner (X9 to X11, F1 to F3) |
 //! | `kinds` | all stores that know a kind know the same one (T21) |
 //!
@@ -22,6 +23,7 @@
 
 mod answers;
 mod etcd;
+mod etcd_leases;
 mod feed;
 pub mod garbage;
 mod history;
@@ -65,6 +67,7 @@ struct Transactions {
     isolation: isolation::Isolation,
     waits: waits::Waits,
     etcd: etcd::Etcd,
+    etcd_leases: etcd_leases::EtcdLeases,
     resolved: resolved::Resolved,
     feed: feed::Feed,
 }
@@ -87,6 +90,7 @@ impl Transactions {
             restore::observe(event, &self.history)?;
         }
         self.etcd.observe(event)?;
+        self.etcd_leases.observe(event, &self.history)?;
         if let TxnEvent::Watch(event) = event {
             self.feed.observe(event, &self.history)?;
         }
@@ -127,6 +131,7 @@ impl Checker for Transactions {
     }
 
     fn finish(&mut self, _: &Ledger) -> Result<(), Violation> {
+        etcd_leases::finish(&self.history)?;
         self.etcd.finish(&self.history)?;
         self.key_leases.finish(&self.history)?;
         self.isolation.finish(&self.history)

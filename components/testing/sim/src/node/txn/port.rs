@@ -215,6 +215,11 @@ impl Links<Mvcc> for Port {
         if matches!(request, Request::Command(_) | Request::RangeLock(_)) && self.health.lock().meets_old_stores {
             return Box::pin(std::future::ready(Err(WireError::unknown_kind(None).into())));
         }
+        match &request {
+            Request::Command(command) if command.tickets.is_some() => self.shared.state.lock().tickets += 1,
+            Request::Seal(_) => self.shared.state.lock().seals += 1,
+            _ => {}
+        }
         let decides = matches!(request, Request::Prewrite(_) | Request::Commit(_) | Request::Command(_));
         let timeout = deadline.map(|deadline| deadline.since(self.executor.now()));
         let message = |number| Message::Call(number, LayerCall { header, timeout, is_background, request });

@@ -46,6 +46,9 @@ pub(crate) struct State {
     pub(crate) failing: BTreeMap<Job, String>,
     /// Transactions with writes that were acknowledged.
     pub(crate) commits: u64,
+    /// How many commands with tickets the clients have sent, and how many seals.
+    pub(crate) tickets: u64,
+    pub(crate) seals: u64,
     /// Whether a client knows that the accounts exist.
     pub(crate) has_bank: bool,
     /// Whether a recovery may have lost some accounts.
