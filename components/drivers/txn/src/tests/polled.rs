@@ -1,5 +1,5 @@
-//! Three stores that answer `News` and `Poll` from the world's regions, with covers that a test chooses. `mvcc` tests
-//! the real ones.
+//! Three stores or more that answer `News` and `Poll` from the world's regions, with covers that a test chooses.
+//! `mvcc` tests the real ones.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,6 +29,8 @@ pub struct Script {
     /// The stores answer as those of release 0.3 do.
     pub is_released: bool,
     pub late: Option<Position>,
+    /// Each answer to a poll comes so late.
+    pub delay: Duration,
 
     /// The number of writes that the stores have heard of, and a timestamp at or above them.
     news: (usize, u64),
@@ -50,7 +52,14 @@ impl PolledStores {
                 }
                 match request {
                     Request::News(request) => Answer::News(stores.news(&world, &world.client(), request).await),
-                    Request::Poll(request) => Answer::Poll(stores.poll(&world, store.0, request).await),
+                    Request::Poll(request) => {
+                        let answer = stores.poll(&world, store.0, request).await;
+                        let delay = stores.0.lock().delay;
+                        if !delay.is_zero() {
+                            world.client().host().sleep(delay).await;
+                        }
+                        Answer::Poll(answer)
+                    }
                     other => panic!("{other:?} is for a region"),
                 }
             };
@@ -76,7 +85,8 @@ impl PolledStores {
             }
             client.host().sleep(Duration::from_millis(2)).await;
         }
-        NewsResponse { news_ts: 0, stores: vec![1, 2, 3] }
+        let last = self.0.lock().leaders.values().copied().fold(3, u64::max);
+        NewsResponse { news_ts: 0, stores: Vec::from_iter(1..=last) }
     }
 
     async fn poll(&self, world: &Arc<WorldState>, store: u64, request: PollRequest) -> PollResponse {

@@ -591,6 +591,38 @@ fn an_event_waits_for_no_timer_and_asks_no_region() {
     assert!(world.shared.sent.lock().len() <= 2 * (11 + 15), "{}", world.shared.sent.lock().len());
 }
 
+/// W23, for a consumer that wants a mark after each batch.
+#[test]
+fn only_rounds_of_more_than_three_stores_are_paced() {
+    const BORDERS: [&str; 10] = ["", "b", "c", "d", "e", "f", "g", "h", "i", "j"];
+    for (stores, expected_ms) in [(3, 0..100), (10, 360..500)] {
+        let mut world = World::new(&BORDERS[1..stores]);
+        PolledStores::new(&world, &Vec::from_iter(BORDERS.into_iter().zip(1..).take(stores)));
+        let mut watch = world.watch(Start::Now, options());
+        world.batches(&mut watch);
+        let began = world.present();
+        (0..20).for_each(|_| drop(world.batches(&mut watch)));
+        let took = world.present().since(began);
+        assert!(expected_ms.contains(&took.as_millis()), "{took:?} for {stores} stores");
+    }
+}
+
+/// W23.
+#[test]
+fn a_round_learns_to_wait_for_distant_stores() {
+    for second_leader in [1, 2] {
+        let mut world = World::new(&["m"]);
+        PolledStores::new(&world, &[("", 1), ("m", second_leader)]).0.lock().delay = SECOND / 5;
+        let mut watch = world.watch(Start::Now, options());
+        for _ in 0..2 {
+            world.shared.sent.lock().clear();
+            let end = world.present().plus(30 * SECOND);
+            while world.batch(&mut watch).resolved < Some(end) {}
+        }
+        assert_eq!(scans(&world), 0);
+    }
+}
+
 #[test]
 fn an_event_of_a_sole_leader_is_one_call() {
     let mut world = World::new(&[]);

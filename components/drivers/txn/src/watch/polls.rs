@@ -23,8 +23,9 @@ use super::stores::{Flying, Stores};
 use crate::error::WatchError;
 use crate::ranges::from_messages;
 
-/// A round waits so long for the stores before it asks the regions. Then it polls again after each such time.
-const PATIENCE: Duration = Duration::from_millis(50);
+/// The bounds of a round's [patience](Polls::patience).
+const MIN_PATIENCE: Duration = Duration::from_millis(50);
+const MAX_PATIENCE: Duration = Duration::from_millis(500);
 
 /// The rounds of one watch.
 pub(super) struct Polls {
@@ -39,6 +40,8 @@ pub(super) struct Polls {
     spanning: Vec<Arc<KeySet>>,
     /// The poll that has waited for news, for the round from this point.
     awaited: Option<(Point, StoreId, Flying)>,
+    /// A moving mean of the time that polls take.
+    usual: Duration,
 }
 
 /// The polls of one round.
@@ -78,7 +81,19 @@ impl Polls {
             handle,
             spanning: Vec::new(),
             awaited: None,
+            usual: Duration::ZERO,
         }
+    }
+
+    /// A round waits so long for the stores before it asks the regions. Then it polls again after each such time. With
+    /// a fixed time, slow or distant stores would get more work (W23).
+    fn patience(&self) -> Duration {
+        (2 * self.usual).clamp(MIN_PATIENCE, MAX_PATIENCE)
+    }
+
+    /// Takes the time of polls that could answer from this moment on.
+    fn note_time(&mut self, since: Instant) {
+        self.usual = (3 * self.usual + self.host.now().since(since).min(MAX_PATIENCE)) / 4;
     }
 
     fn request(&self, from: &Point, pushed: Vec<Pushed>) -> PollRequest {
@@ -101,10 +116,13 @@ impl Polls {
         if let Some(store) = self.stores.sole().filter(|_| !has_news && wait_ms > 0 && from.key().is_none()) {
             let mut poll = self.stores.poll(store, &PollRequest { wait_ms, ..self.request(from, pushed) });
             self.stores.begin_wait(until);
-            let poll = match self.host.before(until + PATIENCE, &mut poll).await {
+            let poll = match self.host.before(until + self.patience(), &mut poll).await {
                 // The round takes a slow poll over, and asks the regions if the store hangs.
                 None => Some(poll),
                 Some(answer) => {
+                    if self.host.now() >= until {
+                        self.note_time(until);
+                    }
                     self.stores.end_wait(answer.as_ref());
                     answer.map(|answer| std::future::ready(Some(answer)).boxed())
                 }
@@ -135,8 +153,14 @@ impl Polls {
             polling.add(store, poll);
         }
         let host = self.host.clone();
-        let is_spanned = host.before(host.now() + PATIENCE, self.poll_twice(&mut polling)).await.transpose()?;
+        let began = host.now();
+        let has_waited = !polling.asked.is_empty();
+        let is_spanned = host.before(began + self.patience(), self.poll_twice(&mut polling)).await.transpose()?;
         let filled = if is_spanned == Some(true) { None } else { self.fill(pages, &mut polling).await? };
+        // Polls that were too late have taken at least as long as the round.
+        if is_spanned.is_none_or(|is_spanned| is_spanned && !has_waited) {
+            self.note_time(began);
+        }
         let only = polling.answers.first_key_value().filter(|_| polling.answers.len() == 1 && filled.is_none());
         let sole = only.and_then(|(store, (_, answer))| answer.wanted_ts.and(Some(*store)));
         self.stores.note_round(|store| polling.answers.contains_key(&store), filled.is_some(), sole);
@@ -188,7 +212,7 @@ impl Polls {
     async fn poll_on(&mut self, polling: &mut Polling) -> Result<(), WatchError> {
         let host = self.host.clone();
         while !polling.is_behind && !self.stores.is_blind() {
-            let next = host.now() + PATIENCE;
+            let next = host.now() + self.patience();
             let is_spanned = host.before(next, self.receive(polling)).await.transpose()?;
             if is_spanned == Some(true) {
                 return Ok(());

@@ -31,6 +31,9 @@ const IDLE_PAUSE: Duration = Duration::from_millis(750);
 /// After a round with so many changes, the next one begins no sooner than this. Each round has a fixed cost.
 const BUSY_CHANGES: usize = 16;
 const BUSY_PERIOD: Duration = Duration::from_millis(10);
+/// A round of more stores than this is *wide*. The next one begins no sooner than this time for each store (W23).
+const FEW_STORES: usize = 3;
+const PERIOD_PER_STORE: Duration = Duration::from_millis(2);
 /// The bounds of the time from a try that a lock has stopped to the next try. It doubles.
 const FIRST_BACKOFF: Duration = Duration::from_millis(2);
 const LAST_BACKOFF: Duration = Duration::from_millis(25);
@@ -254,8 +257,8 @@ impl Reader {
     async fn wait(&mut self, from: &Point) {
         let done = from.whole();
         let Some(Tried { began, ended, wanted, locks, closed, is_busy }) = self.last.take() else { return };
-        if is_busy {
-            self.cluster.host().executor().sleep_until(began + BUSY_PERIOD).await;
+        if let Some(period) = least_period(is_busy, self.polls.stores.leading()) {
+            self.cluster.host().executor().sleep_until(began + period).await;
         }
         let has_moved = self.locks.clear(locks, closed).await;
         if has_moved || wanted <= done {
@@ -313,4 +316,10 @@ impl Reader {
         };
         self.advance(to, response.changes, Order::Key).map(Some)
     }
+}
+
+/// The least time from the beginning of a round to that of the next one.
+fn least_period(is_busy: bool, stores: usize) -> Option<Duration> {
+    let wide = (stores > FEW_STORES).then(|| PERIOD_PER_STORE * stores as u32);
+    wide.max(is_busy.then_some(BUSY_PERIOD))
 }

@@ -168,6 +168,11 @@ impl Stores {
         self.stores.iter_mut().for_each(|(id, store)| store.is_leading = has_answered(*id));
     }
 
+    /// How many stores have led a part of the range in the last round.
+    pub(super) fn leading(&self) -> usize {
+        self.stores.values().filter(|store| store.is_leading).count()
+    }
+
     /// The stores that answer: all, or only those that have led a part of the range in the last round.
     pub(super) fn to_poll(&self, wants_all: bool) -> Vec<StoreId> {
         let stores =
