@@ -79,9 +79,9 @@ fn watchers_that_resume_together_share_their_reads_and_wait_for_no_slow_one() {
         let reads = async || fronts.cluster.metric(leader, "raftyard_grpc_msg_from_stores_total").await;
         let before = reads().await;
         assert_eq!(join_all((0..WATCHERS).map(|_| resume("q"))).await, [[first]; WATCHERS]);
-        // Each new watch reads the record of Compact.
+        // The watches share their page, and the reads of Compact's record (E19).
         let reads = (reads().await - before) as usize;
-        assert!((WATCHERS..2 * WATCHERS).contains(&reads), "{reads}");
+        assert!((1..WATCHERS).contains(&reads), "{reads}");
     });
 }
 
@@ -104,8 +104,8 @@ fn one_page_serves_a_crowd_that_resumes_with_different_keys() {
             revisions(&watch(&port, &[request]).await.next().await.unwrap())
         };
         assert_eq!(join_all((0..WATCHERS).map(resume)).await, written);
-        // A page for each watch would be a second read, beside that of Compact's record.
+        // A page for each watch would be a read for each watch.
         let reads = (reads().await - before) as usize;
-        assert!((WATCHERS..2 * WATCHERS).contains(&reads), "{reads}");
+        assert!((1..WATCHERS).contains(&reads), "{reads}");
     });
 }

@@ -55,6 +55,23 @@ pub struct Config {
     pub history_period: Duration,
     /// The level that the cluster is known to have reached (C17).
     pub level: Arc<AtomicU32>,
+    /// The ranges of keys that the front reads for its watches.
+    pub spans: SpanBounds,
+}
+
+/// The bounds of a front's spans (E18).
+#[derive(Clone, Copy, Debug)]
+pub struct SpanBounds {
+    /// The most spans, at least one. Each has its own rounds of polls.
+    pub most: usize,
+    /// A span stays so long after its last watch, and spans shrink so often.
+    pub period: Duration,
+}
+
+impl Default for SpanBounds {
+    fn default() -> Self {
+        Self { most: 4, period: Duration::from_secs(30) }
+    }
 }
 
 impl Config {
@@ -113,7 +130,7 @@ impl Context {
         self.origin().is_some()
     }
 
-    fn origin(&self) -> Option<i64> {
+    pub fn origin(&self) -> Option<i64> {
         self.origin.peek().copied().or_else(|| self.origin.clone().now_or_never())?.ok()
     }
 
@@ -141,8 +158,12 @@ impl Context {
     /// A request for a revision below the result is refused as compacted. A small number still means the whole history,
     /// but a real revision from before the first front is one of another cluster (E9).
     pub async fn compacted(&self, present: &Snapshot, wanted: i64) -> Result<i64, txn::Error> {
-        let origin = self.origin().filter(|_| wanted >= revision::LEAST_REAL);
-        Ok(records::compacted(present.get(COMPACTED).await?).max(origin.unwrap_or(i64::MIN)))
+        Ok(self.oldest(records::compacted(present.get(COMPACTED).await?), wanted))
+    }
+
+    /// The same for a record of Compact that is read already.
+    pub fn oldest(&self, compacted: i64, wanted: i64) -> i64 {
+        self.origin().filter(|_| wanted >= revision::LEAST_REAL).map_or(compacted, |origin| origin.max(compacted))
     }
 
     /// The timestamp that shows the keys at a revision. No key was written before the first front began, so an older

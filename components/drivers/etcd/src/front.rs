@@ -124,9 +124,9 @@ impl Front {
         if !self.context.is_ready() {
             return self.start.failure.lock().as_ref().map(|error| format!("it does not serve yet: {error}"));
         }
-        let delay = self.hub.delay();
+        let (delay, cause) = self.hub.delay();
         if delay >= MAX_WATCH_DELAY {
-            let cause = self.hub.obstacle().unwrap_or_else(|| "a region or the coordinator does not answer".to_owned());
+            let cause = cause.unwrap_or_else(|| "a region or the coordinator does not answer".to_owned());
             return Some(format!("the watches have been stuck for {} s: {cause}", delay.as_secs()));
         }
         self.start.history_failure.lock().as_ref().map(|error| format!("a Compact frees no space: {error}"))
@@ -208,8 +208,8 @@ impl Front {
         Ok(CompactionResponse { header: self.context.newest_header() })
     }
 
-    /// `Watch.Watch`. A stream that `requires_leader` ends with [`Error::NoLeader`] when the front's watches stand
-    /// still.
+    /// `Watch.Watch`. A stream that `requires_leader` ends with [`Error::NoLeader`] when its watches wait for a
+    /// region or the coordinator.
     pub fn watch(&self, requests: BoxStream<'static, WatchRequest>, requires_leader: bool) -> WatchStream {
         WatchStream::new(Arc::clone(&self.hub), requests, requires_leader)
     }

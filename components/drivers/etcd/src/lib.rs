@@ -1,7 +1,7 @@
 //! The etcd gateway: etcd's keys, watches and leases, as futures over transactions.
 //!
 //! A [`Front`] answers etcd's requests from the keys below [`PREFIX`]. Each server with an etcd port has one, and the
-//! fronts of a cluster share nothing but those keys. `docs/internals/design/etcd.md` has the rules E1 to E17.
+//! fronts of a cluster share nothing but those keys. `docs/internals/design/etcd.md` has the rules E1 to E19.
 //!
 //! Invariants:
 //! - A revision is a timestamp of the oracle in another form, and no two writes share one (E1, E2).
@@ -36,7 +36,7 @@ mod write;
 
 pub use adoption::{delete_leased_keys, is_adopted, reset};
 pub use compact::COMPACT;
-pub use context::Config;
+pub use context::{Config, SpanBounds};
 pub use election::Candidate;
 pub use error::Error;
 pub use evaluate::{TXN, TXN_APART};

@@ -39,6 +39,12 @@ pub fn stored_range(keys: &KeyRange) -> KeyRange {
     KeyRange::new(stored_key(&keys.start), end)
 }
 
+/// The clients' keys in a stored range that has some.
+pub fn clients_part(stored: &KeyRange) -> KeyRange {
+    let bound = |key: &Bytes| if key.starts_with(KEYS) { key.slice(KEYS.len()..) } else { Bytes::new() };
+    KeyRange::new(bound(&stored.start), bound(&stored.end))
+}
+
 /// The client's keys of a range in etcd's form: an empty end means the one key, and a zero byte means "no end".
 pub fn client_range(key: &Bytes, end: &Bytes) -> KeyRange {
     match &end[..] {

@@ -158,6 +158,15 @@ scenes! {
     a_round_finds_no_leader: 0;
     // A watch asks or wakes sleeping regions, or its mark stands still (W6, W13).
     regions_sleep_under_a_watch: 0;
+    // A stream misses or repeats events when its span is replaced (E18).
+    // A front goes on reading keys that nobody watches (E18).
+    a_span_grows_and_shrinks_under_writes: 1;
+    // A lock delays the events of another region (E18), or counts as a lost leader (E6).
+    a_long_lock_holds_one_span: 1;
+    // A resumed watch waits for the cluster, or passes a Compact (E19).
+    watches_open_at_once: 1;
+    // Each waiter of a lock opens a reader, and scans (E18).
+    the_waiters_of_a_lock_share_a_span: 1;
 
     // A caller joins a question to the oracle that has left already (T17).
     a_question_is_in_flight: 1;

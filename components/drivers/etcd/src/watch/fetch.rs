@@ -4,6 +4,7 @@
 //! the oldest position first, so that the others find its page.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::task::{self, Poll};
 use std::time::Duration;
@@ -29,7 +30,7 @@ pub struct Fetch {
 
 struct Waiter {
     subject: Subject,
-    after: i64,
+    missing: Range<i64>,
     sender: oneshot::Sender<Fetched>,
 }
 
@@ -44,11 +45,11 @@ pub struct Queue {
 }
 
 impl Fetch {
-    /// Asks for the first events above a revision.
-    pub fn start(hub: &Arc<Hub>, subject: Subject, after: i64) -> Self {
+    /// Asks for the first events above the start of `missing`. The end is a mark of a span.
+    pub fn start(hub: &Arc<Hub>, subject: Subject, missing: Range<i64>) -> Self {
         let (sender, result) = oneshot::channel();
-        let fetched = hub.pages.find(&subject, after);
-        let needs_lane = fetched.is_none() && hub.queue.lock().push(Waiter { subject, after, sender });
+        let fetched = hub.pages.find(&subject, missing.start);
+        let needs_lane = fetched.is_none() && hub.queue.lock().push(Waiter { subject, missing, sender });
         if needs_lane {
             hub.context.host().spawn(run_lane(Arc::clone(hub)));
         }
@@ -98,17 +99,18 @@ async fn run_lane(hub: Arc<Hub>) {
     let mut turn = None;
     loop {
         let Some(mut waiters) = hub.queue.lock().next(&mut turn) else { return };
-        waiters.sort_by_key(|waiter| (waiter.after, !waiter.subject.has_previous));
-        for Waiter { subject, after, mut sender } in waiters {
-            if let Some(fetched) = unless(sender.cancellation(), fetch(&hub, &subject, after)).await {
+        waiters.sort_by_key(|waiter| (waiter.missing.start, !waiter.subject.has_previous));
+        for Waiter { subject, missing, mut sender } in waiters {
+            if let Some(fetched) = unless(sender.cancellation(), fetch(&hub, &subject, missing)).await {
                 let _ = sender.send(fetched);
             }
         }
     }
 }
 
-async fn fetch(hub: &Hub, subject: &Subject, after: i64) -> Fetched {
-    match hub.pages.get(subject, after, hub.span().map_or(after, |(_, mark)| mark)).await {
+async fn fetch(hub: &Hub, subject: &Subject, missing: Range<i64>) -> Fetched {
+    let goal = hub.reach(&subject.keys).map_or(missing.end, |(_, mark)| mark.max(missing.end));
+    match hub.pages.get(subject, missing.start, goal).await {
         Ok(fetched) => fetched,
         Err(WatchError::HistoryGone { oldest }) => Fetched::Compacted(revision::of(oldest) + 1),
         Err(_) => {

@@ -1,4 +1,4 @@
-//! Pages of events that are older than the hub's ring, and the cache in which watchers share them.
+//! Pages of events that are older than the hub's rings, and the cache in which watchers share them.
 //!
 //! A stream only borrows a page. So a client that stops reading keeps no memory.
 

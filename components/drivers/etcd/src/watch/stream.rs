@@ -13,21 +13,21 @@ use layer::BoxFuture;
 use observe::metrics::etcd::EtcdFailure;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse};
-use types::planted;
 use types::range::copied;
+use types::{KeyRange, planted};
 
 use super::fetch::Fetch;
-use super::hub::{Hub, Subscription};
+use super::hub::{Hub, Next, Subscription};
 use super::pages::{Fetched, Subject};
+use super::spans::hull;
 use super::watchers::{Memory, Watcher, Watchers};
-use crate::context::Context;
 use crate::error::Error;
 use crate::{check, records, revision};
 
 /// The id in a refusal, and in the answer to a progress request.
 const NO_WATCH: i64 = -1;
-/// A stream that requires a leader ends when the ring's mark has not risen for so long (E6).
-const MAX_DELAY: Duration = Duration::from_secs(5);
+/// A stream that requires a leader ends when its span has waited so long for a region or the coordinator (E6).
+const MAX_SILENCE: Duration = Duration::from_secs(5);
 const TICK: Duration = Duration::from_secs(1);
 /// A quiet watch with `progress_notify` gets a mark after so many ticks (E7).
 const NOTIFY_TICKS: u64 = 5;
@@ -38,10 +38,10 @@ const MAX_CATCHING_UP: usize = 8;
 /// A stream lets other tasks run after so many steps without an answer.
 const MAX_STEPS: usize = 64;
 
-/// A request, with what the cluster had to say about it.
+/// A request that has waited for a new timestamp.
 enum Prepared {
-    Create { request: WatchCreateRequest, present: i64, done: i64, compacted: i64 },
-    Progress(i64),
+    Create(WatchCreateRequest),
+    Progress,
 }
 
 /// Knows the rights of a stream's client (J7).
@@ -59,10 +59,12 @@ pub struct WatchStream {
     /// From the first watch on.
     subscription: Option<Subscription>,
     requests: Fuse<BoxStream<'static, WatchRequest>>,
-    /// A new watch waits here until the hub's reader is open. Its start then lies inside the ring.
+    /// Encloses the keys of all watchers, and of the request that waits or is prepared.
+    wish: Option<KeyRange>,
+    /// A watch without a start waits here until a reader of its keys is open. Its start then lies inside the ring.
     waiting: Option<WatchCreateRequest>,
     /// Later requests wait for this one, because clients match the answers by their order.
-    preparing: Option<BoxFuture<'static, Result<Prepared, Error>>>,
+    preparing: Option<BoxFuture<'static, Result<(Prepared, i64), Error>>>,
     watchers: Watchers,
     next_id: i64,
     /// The [break](Hub::broken) whose watchers are canceled.
@@ -83,6 +85,7 @@ impl WatchStream {
             hub,
             subscription: None,
             requests: requests.fuse(),
+            wish: None,
             waiting: None,
             preparing: None,
             next_id: 0,
@@ -151,12 +154,13 @@ impl WatchStream {
         self.cancel_broken();
         let has_request = self.take_request(task)?;
         let has_followed = self.follow(&mut *memory);
+        let has_opened = self.open(task)?;
         let has_caught_up = self.catch_up(task, memory);
         // Once more: the events of this step may be younger than a policy that has come meanwhile.
         self.judge_again()?;
         self.answer_progress();
         let has_ticked = self.tick(task)?;
-        Ok(has_request || has_followed || has_caught_up || has_ticked)
+        Ok(has_request || has_followed || has_opened || has_caught_up || has_ticked)
     }
 
     fn judge_again(&mut self) -> Result<(), Error> {
@@ -171,57 +175,96 @@ impl WatchStream {
     }
 
     fn take_request(&mut self, task: &mut task::Context<'_>) -> Result<bool, Error> {
-        let context = Arc::clone(&self.hub.context);
         if let Some(preparing) = &mut self.preparing {
             let Poll::Ready(prepared) = preparing.poll_unpin(task) else { return Ok(false) };
             self.preparing = None;
             match prepared? {
-                Prepared::Create { request, present, done, compacted } => {
-                    self.create(request, present, done, compacted)
-                }
-                Prepared::Progress(revision) => self.want_progress(revision),
+                (Prepared::Create(request), present) => self.create(request, present),
+                (Prepared::Progress, present) => self.want_progress(present),
             }
             return Ok(true);
         }
         if self.waiting.is_some() {
-            let request = self.waiting.take_if(|_| self.hub.span().is_some());
-            self.preparing = request.map(|request| prepare(context, request).boxed());
-            return Ok(self.preparing.is_some());
+            let is_read = self.wish.as_ref().is_some_and(|wish| self.hub.reach(wish).is_some());
+            self.waiting.take_if(|_| is_read).into_iter().for_each(|request| self.prepare(Prepared::Create(request)));
+            return Ok(is_read);
         }
         let Poll::Ready(Some(request)) = self.requests.poll_next_unpin(task) else { return Ok(false) };
         match request.request_union {
-            Some(RequestUnion::CreateRequest(request)) => {
-                // A stranger must not open the hub's reader.
-                if let Some(reason) = self.judge.as_ref().and_then(|judge| judge.refusal(&request)) {
-                    self.refuse(context.newest_header(), EtcdFailure::Refused, reason);
-                    return Ok(true);
-                }
-                self.subscription.get_or_insert_with(|| self.hub.subscribe());
-                self.waiting = Some(request);
-            }
+            Some(RequestUnion::CreateRequest(request)) => match self.examine(request) {
+                Ok(request) => self.begin(request),
+                Err(reason) => self.refuse(self.hub.context.newest_header(), EtcdFailure::Refused, reason),
+            },
             Some(RequestUnion::CancelRequest(request)) => self.watchers.cancel(request.watch_id, 0),
-            Some(RequestUnion::ProgressRequest(_)) => {
-                let present = async move { Ok(Prepared::Progress(revision::of(context.present().await?.timestamp()))) };
-                self.preparing = Some(present.boxed());
-            }
+            Some(RequestUnion::ProgressRequest(_)) => self.prepare(Prepared::Progress),
             None => {}
         }
         Ok(true)
     }
 
-    fn create(&mut self, request: WatchCreateRequest, present: i64, done: i64, compacted: i64) {
+    fn prepare(&mut self, request: Prepared) {
         let context = Arc::clone(&self.hub.context);
-        let created = WatchResponse { header: context.header(present), created: true, ..Default::default() };
-        let start_revision = request.start_revision;
-        let compacted = compacted.max(self.broken + 1);
-        match self.admit(request, done) {
+        self.preparing =
+            Some(Box::pin(async move { Ok((request, revision::of(context.present().await?.timestamp()))) }));
+    }
+
+    /// The request as a watcher keeps it, or why it is refused. A refused request must not open a reader.
+    fn examine(&self, mut request: WatchCreateRequest) -> Result<WatchCreateRequest, String> {
+        if let Some(reason) = self.judge.as_ref().and_then(|judge| judge.refusal(&request)) {
+            return Err(reason);
+        }
+        // Copies: the request's bytes may be a part of a large buffer.
+        request.key = if request.key.is_empty() { Bytes::from_static(&[0]) } else { copied(&request.key) };
+        request.range_end = copied(&request.range_end);
+        request.filters = [0, 1].into_iter().filter(|filter| request.filters.contains(filter)).collect();
+        check::bounds(&request.key, &request.range_end).map_err(|error| error.to_string())?;
+        if request.start_revision < 0 {
+            return Err(Error::Compacted.to_string());
+        }
+        if keys_of(&request).is_empty() {
+            return Err("mvcc: watcher range is empty".to_owned());
+        }
+        if request.watch_id != 0 && self.watchers.all.contains_key(&request.watch_id) {
+            return Err("mvcc: duplicate watch ID provided on the WatchStream".to_owned());
+        }
+        Ok(request)
+    }
+
+    /// Asks for a span with a new watch's keys, and creates the watch at once if the front knows its start (E19).
+    fn begin(&mut self, request: WatchCreateRequest) {
+        if self.watchers.all.is_empty() {
+            self.narrow();
+        }
+        self.wish = Some(hull(self.wish.as_ref(), &keys_of(&request)));
+        self.subscription.get_or_insert_with(|| self.hub.subscribe()).wish(self.wish.clone());
+        let newest = revision::of(self.hub.context.client().newest_timestamp());
+        let start = request.start_revision;
+        // Without a start, the newest revision would show writes that have returned at other fronts before this call.
+        if start == 0 && !planted!("start-from-newest") {
+            self.waiting = Some(request);
+        } else if start <= newest + 1 && self.hub.context.is_ready() {
+            self.create(request, newest);
+        } else {
+            self.prepare(Prepared::Create(request));
+        }
+    }
+
+    /// Gives up the keys of the watchers that have ended. Not while a new watch waits or is prepared.
+    fn narrow(&mut self) {
+        self.wish = self.watchers.narrow();
+        self.subscription.iter().for_each(|subscription| subscription.wish(self.wish.clone()));
+    }
+
+    fn create(&mut self, request: WatchCreateRequest, present: i64) {
+        let header = self.hub.context.header(present);
+        match self.admit(request, present) {
             Ok(watch_id) => {
-                self.watchers.ready.push_back(WatchResponse { watch_id, ..created });
-                if start_revision != 0 && start_revision < compacted {
-                    self.cancel_compacted(watch_id, compacted);
+                self.watchers.ready.push_back(WatchResponse { header, watch_id, created: true, ..Default::default() });
+                if planted!("events-before-check") {
+                    self.watchers.open(watch_id);
                 }
             }
-            Err((label, reason)) => self.refuse(created.header, label, reason),
+            Err((label, reason)) => self.refuse(header, label, reason),
         }
     }
 
@@ -232,26 +275,10 @@ impl WatchStream {
     }
 
     /// Adds a watcher, and gives its id.
-    fn admit(&mut self, mut request: WatchCreateRequest, done: i64) -> Result<i64, (EtcdFailure, String)> {
-        let refused = |reason: &dyn ToString| (EtcdFailure::Refused, reason.to_string());
+    fn admit(&mut self, request: WatchCreateRequest, present: i64) -> Result<i64, (EtcdFailure, String)> {
         // The policy may have changed while the watch was prepared.
         if let Some(reason) = self.judge.as_ref().and_then(|judge| judge.refusal(&request)) {
             return Err((EtcdFailure::Refused, reason));
-        }
-        // Copies: the request's bytes may be a part of a large buffer.
-        request.key = if request.key.is_empty() { Bytes::from_static(&[0]) } else { copied(&request.key) };
-        request.range_end = copied(&request.range_end);
-        request.filters = [0, 1].into_iter().filter(|filter| request.filters.contains(filter)).collect();
-        check::bounds(&request.key, &request.range_end).map_err(|error| refused(&error))?;
-        let keys = records::client_range(&request.key, &request.range_end);
-        if request.start_revision < 0 {
-            return Err(refused(&Error::Compacted));
-        }
-        if keys.is_empty() {
-            return Err(refused(&"mvcc: watcher range is empty"));
-        }
-        if request.watch_id != 0 && self.watchers.all.contains_key(&request.watch_id) {
-            return Err(refused(&"mvcc: duplicate watch ID provided on the WatchStream"));
         }
         let permit = self.hub.permit(request.key.len() + request.range_end.len()).ok_or_else(|| {
             let most = self.hub.context.config.max_watchers;
@@ -267,8 +294,41 @@ impl WatchStream {
             id = (self.next_id..).find(|id| !self.watchers.all.contains_key(id)).unwrap_or_default();
             self.next_id = id + 1;
         }
-        self.watchers.add(id, Watcher { request, keys, done, is_quiet: true, _permit: permit });
+        let has_start = request.start_revision > 0;
+        let origin = self.hub.context.origin().expect("only a front that is ready creates a watch");
+        let done = if has_start { origin.max(request.start_revision - 1) } else { present };
+        let watcher =
+            Watcher { keys: keys_of(&request), request, done, is_open: false, is_quiet: true, _permit: permit };
+        self.watchers.add(id, watcher, has_start.then(|| self.hub.checks.join()));
         Ok(id)
+    }
+
+    /// Lets the oldest new watcher have events: after its check (E19), and when the stream can go on in a span that has
+    /// its keys too (E18). The other watchers get their events meanwhile.
+    fn open(&mut self, task: &mut task::Context<'_>) -> Result<bool, Error> {
+        let Some((id, check)) = self.watchers.opening.front_mut() else { return Ok(false) };
+        let id = *id;
+        let Watcher { request, keys, .. } = &self.watchers.all[&id];
+        if let Some(read) = check {
+            let Poll::Ready(record) = read.poll_unpin(task) else { return Ok(false) };
+            *check = None;
+            let start = request.start_revision;
+            let oldest = self.hub.context.oldest(record.unwrap_or(Err(Error::Timeout))?, start).max(self.broken + 1);
+            if start < oldest {
+                self.cancel_compacted(id, oldest);
+            }
+            return Ok(true);
+        }
+        let Some((start, mark)) = self.hub.reach(&hull(self.watchers.hull.as_ref(), keys)) else { return Ok(false) };
+        if self.watchers.hull.is_none() {
+            self.watchers.jump(mark.max(self.watchers.position));
+        }
+        let is_reached = start <= self.watchers.position;
+        if is_reached {
+            self.watchers.opening.pop_front();
+            self.watchers.open(id);
+        }
+        Ok(is_reached)
     }
 
     fn cancel_compacted(&mut self, id: i64, oldest: i64) {
@@ -289,16 +349,11 @@ impl WatchStream {
 
     /// Gives the joined watchers the ring's next events.
     fn follow(&mut self, memory: Memory<'_>) -> bool {
-        let position = self.watchers.position;
-        let span = self.subscription.as_ref().and_then(|_| self.hub.span());
-        let Some((floor, mark)) = span.filter(|(_, mark)| *mark > position) else { return false };
-        if self.watchers.all.is_empty() {
-            self.watchers.jump(mark);
-        } else if let Some(piece) = self.hub.read(position) {
-            self.watchers.advance(&piece, memory);
-        } else {
-            // The ring may have dropped more since the look at its span.
-            self.watchers.jump(floor.max(position));
+        let (Some(subscription), Some(keys)) = (&self.subscription, &self.watchers.hull) else { return false };
+        match subscription.next(keys, self.watchers.position) {
+            Some(Next::Events(piece)) => self.watchers.advance(&piece, memory),
+            Some(Next::Gap(end)) => self.watchers.jump(end),
+            None => return false,
         }
         true
     }
@@ -310,13 +365,14 @@ impl WatchStream {
         for id in ids {
             let Watcher { keys, done, request, .. } = &self.watchers.all[&id];
             let done = *done;
-            if let Some(piece) = self.hub.read(done) {
+            if let Some(piece) = self.hub.read(keys, done) {
                 self.watchers.fetches.remove(&id);
                 self.watchers.catch_up(id, &piece, memory);
                 return true;
             }
             let subject = Subject { keys: keys.clone(), has_previous: request.prev_kv };
-            let fetch = self.watchers.fetches.entry(id).or_insert_with(|| Fetch::start(&self.hub, subject, done));
+            let missing = done..self.watchers.position;
+            let fetch = self.watchers.fetches.entry(id).or_insert_with(|| Fetch::start(&self.hub, subject, missing));
             match fetch.poll(task) {
                 Poll::Pending => continue,
                 Poll::Ready(&Fetched::Compacted(oldest)) => self.cancel_compacted(id, oldest),
@@ -335,15 +391,15 @@ impl WatchStream {
     fn want_progress(&mut self, revision: i64) {
         self.progress.truncate(MAX_PROGRESS_REQUESTS - 1);
         self.progress.push_back(revision);
-        self.hub.want(revision);
+        self.wish.iter().for_each(|keys| self.hub.want(keys, revision));
     }
 
     /// A client sets the position of each of its watches to the answer. So all of them must stand exactly there (E7).
     fn answer_progress(&mut self) {
         while let Some(&wanted) = self.progress.front() {
-            let Watchers { all, position, .. } = &self.watchers;
+            let Watchers { all, position, opening, .. } = &self.watchers;
             let mark = if all.is_empty() { wanted.max(*position) } else { *position };
-            let are_joined = self.watchers.behind().is_empty() || planted!("progress-overtakes");
+            let are_joined = opening.is_empty() && self.watchers.behind().is_empty() || planted!("progress-overtakes");
             if mark < wanted || !are_joined || all.values().any(|watcher| watcher.done > mark) {
                 return;
             }
@@ -364,8 +420,11 @@ impl WatchStream {
         }
         self.tick = None;
         self.ticks += 1;
-        if self.requires_leader && self.hub.delay() >= MAX_DELAY {
+        if self.requires_leader && self.wish.as_ref().is_some_and(|keys| self.hub.silence(keys) >= MAX_SILENCE) {
             return Err(Error::NoLeader);
+        }
+        if self.watchers.has_lost_keys && self.waiting.is_none() && self.preparing.is_none() {
+            self.narrow();
         }
         if self.ticks.is_multiple_of(NOTIFY_TICKS) {
             self.watchers.notify_quiet();
@@ -373,22 +432,16 @@ impl WatchStream {
         Ok(true)
     }
 
-    /// False if the ring has news meanwhile.
+    /// False if the hub has news meanwhile.
     fn sleep(&self, task: &task::Context<'_>) -> bool {
-        let waits_for_mark = !self.progress.is_empty() || self.waiting.is_some();
-        let keys = self.watchers.hull.clone().filter(|_| !waits_for_mark);
-        self.subscription.as_ref().is_none_or(|place| place.sleep(self.watchers.position, keys, task.waker()))
+        let Watchers { hull, position, opening, .. } = &self.watchers;
+        let waits_for_mark = !self.progress.is_empty() || !opening.is_empty();
+        self.subscription
+            .as_ref()
+            .is_none_or(|place| place.sleep(hull.as_ref(), *position, waits_for_mark, task.waker()))
     }
 }
 
-/// Fixes the start of a new watch.
-async fn prepare(context: Arc<Context>, request: WatchCreateRequest) -> Result<Prepared, Error> {
-    let snapshot = context.present().await?;
-    let present = revision::of(snapshot.timestamp());
-    if request.start_revision <= 0 {
-        return Ok(Prepared::Create { request, present, done: present, compacted: 0 });
-    }
-    let compacted = context.compacted(&snapshot, request.start_revision).await?;
-    let done = (request.start_revision - 1).max(context.ready().await?);
-    Ok(Prepared::Create { request, present, done, compacted })
+fn keys_of(request: &WatchCreateRequest) -> KeyRange {
+    records::client_range(&request.key, &request.range_end)
 }

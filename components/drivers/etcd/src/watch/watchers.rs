@@ -8,10 +8,12 @@ use proto::etcdserverpb::watch_create_request::FilterType;
 use proto::etcdserverpb::{Event, WatchCreateRequest, WatchResponse};
 use types::KeyRange;
 
+use super::check::Check;
 use super::fetch::Fetch;
 use super::hub::Permit;
 use super::index::Index;
 use super::ring::{self, Piece};
+use super::spans::hull;
 use crate::context::Context;
 
 /// A stream takes no further revision when its answers have so many bytes.
@@ -30,6 +32,8 @@ pub struct Watcher {
     pub keys: KeyRange,
     /// The watcher wants no event up to this revision: it has them, or they lie before its start.
     pub done: i64,
+    /// False while it is among the `opening` watchers.
+    pub is_open: bool,
     /// Whether it has had no event since its last mark.
     pub is_quiet: bool,
     pub _permit: Permit,
@@ -49,7 +53,7 @@ impl Watcher {
 }
 
 /// Most watchers are *joined*: they have all events up to `position`, and take the next ones together. The others are
-/// *behind*.
+/// *behind*, or still *opening*.
 pub struct Watchers {
     context: Arc<Context>,
     pub all: BTreeMap<i64, Watcher>,
@@ -57,36 +61,54 @@ pub struct Watchers {
     behind: BTreeSet<i64>,
     pub fetches: BTreeMap<i64, Fetch>,
     joined: Index,
-    /// Encloses the keys of all watchers that the stream has had.
+    /// The new watchers that get nothing yet, the oldest first, each with its check until that has passed.
+    pub opening: VecDeque<(i64, Option<Check>)>,
+    /// Encloses the keys of all open watchers.
     pub hull: Option<KeyRange>,
+    /// Whether a watcher has ended since the hull was last narrowed.
+    pub has_lost_keys: bool,
     pub ready: VecDeque<WatchResponse>,
 }
 
 impl Watchers {
     pub fn new(context: Arc<Context>) -> Self {
-        let (all, behind, fetches, joined, ready) = Default::default();
-        Self { context, all, position: 0, behind, fetches, joined, hull: None, ready }
+        let (all, behind, fetches, joined, opening, ready) = Default::default();
+        Self { context, all, position: 0, behind, fetches, joined, opening, hull: None, has_lost_keys: false, ready }
     }
 
     pub fn behind(&self) -> &BTreeSet<i64> {
         &self.behind
     }
 
-    pub fn add(&mut self, id: i64, watcher: Watcher) {
-        let keys = &watcher.keys;
-        let hull = self.hull.get_or_insert_with(|| keys.clone());
-        hull.start = keys.start.clone().min(hull.start.clone());
-        if !hull.encloses(keys) {
-            hull.end = keys.end.clone();
-        }
-        let is_behind = watcher.done < self.position;
+    pub fn add(&mut self, id: i64, watcher: Watcher, check: Option<Check>) {
         self.all.insert(id, watcher);
+        self.opening.push_back((id, check));
+    }
+
+    /// Lets a watcher have events.
+    pub fn open(&mut self, id: i64) {
+        let watcher = self.all.get_mut(&id).expect("an opening watcher exists");
+        watcher.is_open = true;
+        self.hull = Some(hull(self.hull.as_ref(), &watcher.keys));
+        let is_behind = watcher.done < self.position;
         self.set_behind(id, is_behind);
+    }
+
+    /// Makes the hull as small as it can be. Gives that of all watchers, also of the opening ones.
+    pub fn narrow(&mut self) -> Option<KeyRange> {
+        let add = |keys: Option<KeyRange>, watcher: &Watcher| Some(hull(keys.as_ref(), &watcher.keys));
+        self.has_lost_keys = false;
+        self.hull = self.all.values().filter(|watcher| watcher.is_open).fold(None, add);
+        self.all.values().fold(None, add)
     }
 
     /// Ends a watcher, and tells its client. Does nothing for an unknown id.
     pub fn cancel(&mut self, id: i64, compact_revision: i64) {
         let Some(watcher) = self.all.remove(&id) else { return };
+        if let Some(at) = self.opening.iter().position(|(opening, _)| *opening == id) {
+            self.opening.remove(at);
+        }
+        self.has_lost_keys = true;
         self.joined.remove(&watcher.keys, id);
         self.set_behind(id, false);
         let header = self.context.newest_header();
@@ -122,8 +144,8 @@ impl Watchers {
     /// Moves the position over events that are not taken together. The joined watchers stay where they were.
     pub fn jump(&mut self, position: i64) {
         assert!(self.position <= position, "E7: the position of a stream never goes back");
-        let joined: Vec<i64> = self.all.keys().filter(|id| !self.behind.contains(id)).copied().collect();
-        for id in joined {
+        let joined = self.all.iter().filter(|(id, watcher)| watcher.is_open && !self.behind.contains(id));
+        for id in Vec::from_iter(joined.map(|(id, _)| *id)) {
             let watcher = self.all.get_mut(&id).expect("the id is from this map");
             watcher.done = watcher.done.max(self.position);
             let is_behind = watcher.done < position;
@@ -157,7 +179,8 @@ impl Watchers {
     /// Sends the position to each joined watcher that has asked for marks, and has had no event since the last call.
     pub fn notify_quiet(&mut self) {
         for (&watch_id, watcher) in self.all.iter_mut().filter(|(_, watcher)| watcher.request.progress_notify) {
-            if watcher.is_quiet && watcher.done <= self.position && !self.behind.contains(&watch_id) {
+            let is_joined = watcher.is_open && !self.behind.contains(&watch_id);
+            if watcher.is_quiet && watcher.done <= self.position && is_joined {
                 let header = self.context.header(self.position);
                 self.ready.push_back(WatchResponse { header, watch_id, ..Default::default() });
             }

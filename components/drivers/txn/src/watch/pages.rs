@@ -191,9 +191,9 @@ impl Pages {
         let host = self.cluster.host();
         let mut retry = Retry::endless(&**host.executor(), PAUSES);
         let mut reason = "no answer has come yet".to_owned();
-        let mut named = None;
-        let mut name = |reason| self.handle.set_stall(Some(named.insert(stall(reason)).clone()));
-        let answer = loop {
+        let mut named = Named { handle: &self.handle, stall: None };
+        let mut name = |reason| self.handle.set_stall(Some(named.stall.insert(stall(reason)).clone()));
+        loop {
             let mut asked = pin!(ask());
             let early = host.before(host.now() + LONG_WAIT, &mut asked).await;
             if early.is_none() {
@@ -204,15 +204,25 @@ impl Pages {
                 None => asked.await,
             };
             reason = match answered {
-                Ok(answer) => break answer,
+                Ok(answer) => return Ok(answer),
                 Err(error) => WatchError::passing(error)?,
             };
             name(reason.clone());
             retry.pause().await;
-        };
-        // The round may go on for long, and a server ends a stream whose reader seems to be cut off (W19).
-        named.iter().for_each(|stall| self.handle.end_stall(stall));
-        Ok(answer)
+        }
+    }
+}
+
+/// The stall that a request has named. It ends with the request, also if polls have overtaken that. The mark may stand
+/// still for long after it, and a server ends a stream whose reader seems to be cut off (W19).
+struct Named<'a> {
+    handle: &'a WatchHandle,
+    stall: Option<Stall>,
+}
+
+impl Drop for Named<'_> {
+    fn drop(&mut self) {
+        self.stall.iter().for_each(|stall| self.handle.end_stall(stall));
     }
 }
 

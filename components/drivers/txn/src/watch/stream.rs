@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use futures::future::try_join;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, Stream, StreamExt};
 use layer::{BoxFuture, Host};
@@ -54,6 +55,18 @@ impl Client {
         options: WatchOptions,
     ) -> BoxFuture<'_, Result<ByteWatch, WatchError>> {
         Box::pin(self.open_watch(cluster, range, start, options))
+    }
+
+    /// A range with its bounds moved out to the borders of regions, as far as these are known.
+    ///
+    /// # Errors
+    /// `Failed` when a region is not found within the timeout.
+    #[doc(hidden)]
+    pub async fn regions_of(&self, range: KeyRange) -> Result<KeyRange, WatchError> {
+        let ((_, first), (_, last)) =
+            try_join(self.cluster().locate(&range.start), self.cluster().locate(&range.end)).await?;
+        let is_at_border = range.end.is_empty() || last.start == range.end;
+        Ok(KeyRange::new(first.start, if is_at_border { range.end } else { last.end }))
     }
 
     async fn open_watch(

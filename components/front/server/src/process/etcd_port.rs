@@ -119,6 +119,7 @@ impl EtcdPort {
             history_period: txn::GcConfig { life_time: config.gc.life_time(), ..Default::default() }.look_period(),
             ring_bytes: config.etcd_ring_bytes() as usize,
             level,
+            spans: etcd::SpanBounds::default(),
         };
         let metrics = (EtcdMetrics::new(registry, ident.store), LeaseMetrics::new(registry, ident.store));
         let front = Front::start(client, settings, metrics, logger.clone());

@@ -510,6 +510,27 @@ bugs! {
     progress_that_goes_back: "progress-goes-back", "E7", Calm with Txn using Etcd,
         "A progress request is answered with its own timestamp, although later events were sent.",
         &[("etcd", "goes back")];
+    a_ring_with_one_floor: "ring-has-one-floor", "E18", Calm in a_span_grows_and_shrinks_under_writes,
+        "When a span grows, the ring from before also answers for the added keys.",
+        &[("etcd", "in the place of")];
+    an_outsider_that_joins: "outsider-joins", "E18", Calm in a_span_grows_and_shrinks_under_writes,
+        "A watcher takes its events from a span that has only some of its keys.",
+        &[("etcd", "in the place of")];
+    a_reader_that_switches_early: "reader-switches-early", "E18", Calm in a_span_grows_and_shrinks_under_writes,
+        "Streams go on in a new span before the old one has reached the new one's start.",
+        &[("etcd", "in the place of")];
+    a_switch_that_repeats_events: "switch-repeats-events", "E18", Calm in a_span_grows_and_shrinks_under_writes,
+        "A stream takes all events of a new span, also those that the old one has given.",
+        &[("etcd", "after it was complete")];
+    a_compact_that_is_cached: "compacted-cached", "E19", Calm in watches_open_at_once,
+        "A new watch is checked by an earlier read of Compact's record.",
+        &[("etcd", "its start was compacted")];
+    events_before_the_check: "events-before-check", "E19", Calm in watches_open_at_once,
+        "A new watch gets events before the read of Compact's record has returned.",
+        &[("etcd", "its start was compacted")];
+    a_start_from_the_newest_revision: "start-from-newest", "E19", Calm in watches_open_at_once,
+        "A watch without a start begins at the front's newest revision, and shows writes from before its call.",
+        &[("scene", "must begin after its call")];
 
     // Leased puts as two commands.
     a_revoke_without_a_seal: "revoke-unfenced", "X18", Calm in a_put_is_late_for_a_revoke,

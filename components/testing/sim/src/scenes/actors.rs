@@ -50,6 +50,7 @@ pub(super) struct Tap {
     mishap: Arc<Mutex<Mishap>>,
     /// The commands and prewrites that have passed.
     writes: Arc<Mutex<usize>>,
+    sent: Arc<Mutex<Vec<Request>>>,
 }
 
 /// A transaction whose steps the checkers see.
@@ -72,6 +73,11 @@ impl Tap {
         std::mem::take(&mut self.writes.lock())
     }
 
+    /// The client's requests since the last call.
+    pub(super) fn take_sent(&self) -> Vec<Request> {
+        std::mem::take(&mut self.sent.lock())
+    }
+
     async fn hold(&self, mishap: Mishap) {
         while *self.mishap.lock() == mishap {
             self.executor.sleep_until(self.executor.now() + POLL_INTERVAL).await;
@@ -85,6 +91,7 @@ impl Links<Mvcc> for Tap {
     }
 
     fn send(&self, to: StoreId, mut call: Call<Request>) -> Reply<Answer> {
+        self.sent.lock().push(call.request.clone());
         let tap = self.clone();
         Box::pin(async move {
             tap.hold(Mishap::HoldsRequests).await;
@@ -147,7 +154,8 @@ impl StagedCluster<'_> {
         let links = Arc::clone(links);
         let oracle = Arc::clone(oracle);
         let mishap = Arc::new(Mutex::new(Mishap::None));
-        let tap = Tap { executor: Arc::clone(&executor), links, oracle, mishap, writes: Arc::default() };
+        let (writes, sent) = Default::default();
+        let tap = Tap { executor: Arc::clone(&executor), links, oracle, mishap, writes, sent };
         (Client::new(Host::new(executor, Arc::new(tap.clone())), Arc::new(tap.clone())), tap)
     }
 

@@ -38,6 +38,7 @@ mod requests;
 mod resolving;
 mod rollbacks;
 mod slow_disks;
+mod spans;
 mod stage;
 mod tenures;
 mod tickets;
@@ -206,6 +207,10 @@ pub const SCENES: &[Scene] = &[
     scene!(polls::the_locks_overflow),
     scene!(polls::a_round_finds_no_leader),
     scene!(polls::regions_sleep_under_a_watch),
+    scene!(spans::a_span_grows_and_shrinks_under_writes),
+    scene!(spans::a_long_lock_holds_one_span),
+    scene!(spans::watches_open_at_once),
+    scene!(spans::the_waiters_of_a_lock_share_a_span),
     scene!(key_leases::the_coordinator_is_away_for_a_lease),
     scene!(key_leases::a_region_is_away_for_a_lease),
     scene!(key_leases::clocks_jump_under_a_lease),

@@ -116,7 +116,9 @@ impl Shape {
 
     /// The same cluster, as a rule with borders between the keys of the etcd port and its leases, or among them.
     pub(crate) fn with_etcd_borders(mut self, dice: &mut Dice) -> Self {
-        let choices: [&[&str]; 5] = [&[], &[], &["etcd/l/"], &["etcd/k/m"], &["etcd/k/key/4", "etcd/k/n"]];
+        let among_watched = &["etcd/k/key/", "etcd/k/key/4", "etcd/k/lock/"];
+        let choices: [&[&str]; 6] =
+            [&[], &[], &["etcd/l/"], &["etcd/k/m"], &["etcd/k/key/4", "etcd/k/n"], among_watched];
         let borders = *dice.pick(&choices);
         self.split_keys.splice(..0, borders.iter().copied().map(Bytes::from));
         Self { regions: self.regions + borders.len(), ..self }

@@ -1,5 +1,5 @@
 //! The checker `etcd`: the answers of etcd fronts fit a model whose revisions rise, and are otherwise free (E1 to E7,
-//! E17).
+//! E17 to E19).
 //!
 //! The model takes from the history only which key was written when, and with which value. It counts versions and
 //! create revisions itself. A call must show the model at its header's revision, and a watch must show the model's
@@ -32,7 +32,19 @@ pub(super) struct Etcd {
     open: BTreeMap<u64, i64>,
     answered: Vec<Arc<(TxnRequest, TxnResponse)>>,
     leaders: Vec<(Bytes, i64)>,
+    /// The largest revision of a Compact that has returned.
+    compacted: i64,
+    asked: BTreeMap<(u64, i64), Asked>,
     watches: BTreeMap<(u64, i64), Watch>,
+}
+
+/// What follows from the moment of a watch's request.
+struct Asked {
+    /// A watch without a start must show no write that had returned.
+    least_after: i64,
+    /// Its start was compacted, so it must get nothing.
+    is_compacted: bool,
+    is_given_up: bool,
 }
 
 struct Watch {
@@ -59,7 +71,20 @@ impl Etcd {
                 self.answered.push(Arc::clone(exchange));
             }
             EtcdEvent::Leads { key, revision } => self.leaders.push((key.clone(), *revision)),
+            EtcdEvent::Compacted(revision) => self.compacted = self.compacted.max(*revision),
+            EtcdEvent::Asks { stream, id, start } => {
+                let least_after = if *start == 0 { self.newest } else { 0 };
+                let is_compacted = (1..self.compacted).contains(start);
+                self.asked.insert((*stream, *id), Asked { least_after, is_compacted, is_given_up: false });
+            }
+            EtcdEvent::Cancels { stream, id } => {
+                self.asked.entry((*stream, *id)).and_modify(|asked| asked.is_given_up = true);
+            }
             EtcdEvent::Watches { stream, id, keys, after } => {
+                let least = self.asked[&(*stream, *id)].least_after;
+                ensure(NAME, *after >= least, || {
+                    format!("watch {:?} begins at {after}, after an answer with {least}", (stream, id))
+                })?;
                 let watch =
                     Watch { keys: keys.clone(), after: *after, done: *after, events: Vec::new(), is_cancelled: false };
                 self.watches.insert((*stream, *id), watch);
@@ -69,7 +94,7 @@ impl Etcd {
                 let watches = self.watches.range_mut((*stream, *ids.start())..=(*stream, *ids.end()));
                 watches
                     .filter(|(_, watch)| !watch.is_cancelled)
-                    .try_for_each(|(name, watch)| watch.take(*name, response))?;
+                    .try_for_each(|(name, watch)| watch.take(*name, &self.asked[name], response))?;
             }
         }
         Ok(())
@@ -101,12 +126,15 @@ impl Etcd {
 }
 
 impl Watch {
-    fn take(&mut self, name: (u64, i64), response: &WatchResponse) -> Result<(), Violation> {
+    fn take(&mut self, name: (u64, i64), asked: &Asked, response: &WatchResponse) -> Result<(), Violation> {
         let done = self.done;
+        ensure(NAME, response.canceled || !asked.is_compacted, || {
+            format!("watch {name:?} goes on, although its start was compacted before its request")
+        })?;
         if response.canceled {
             self.is_cancelled = true;
             let oldest = response.compact_revision;
-            ensure(NAME, oldest > done + 1, || {
+            ensure(NAME, oldest > done + 1 || oldest == 0 && asked.is_given_up, || {
                 format!("watch {name:?} is cancelled at {done}, and the history begins at {oldest}")
             })?;
         } else if let (Some(first), Some(last)) = (response.events.first(), response.events.last()) {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use etcd::{Budget, Config, Error, Front, WatchStream};
+use etcd::{Budget, Config, Error, Front, SpanBounds, WatchStream};
 use futures::channel::mpsc::{UnboundedSender, unbounded};
 use futures::future::{join, join_all};
 use futures::{FutureExt, StreamExt};
@@ -21,7 +21,8 @@ use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
     CampaignRequest, CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest,
     LeaseRevokeRequest, ProclaimRequest, PutRequest, RangeRequest, RangeResponse, RequestOp, ResponseHeader,
-    ResponseOp, TxnRequest, TxnResponse, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
+    ResponseOp, TxnRequest, TxnResponse, WatchCancelRequest, WatchCreateRequest, WatchProgressRequest, WatchRequest,
+    WatchResponse,
 };
 use types::{KeyRange, StoreId, level, successor};
 
@@ -67,6 +68,7 @@ async fn work(user: Arc<User>, place: u64) {
         ring_bytes: user.pick(&[1 << 10, 16 << 10, 1 << 20]),
         // Stores learn the level at different times.
         level: Arc::new(if user.one_in(6) { 0 } else { level::NEWEST }.into()),
+        spans: SpanBounds { most: user.pick(&[1, 2, 4]), period: user.pick(&[5, 20, 500]) * MOMENT },
     };
     let metrics = (EtcdMetrics::new(&Registry::new(), store), LeaseMetrics::new(&Registry::new(), store));
     let front = Front::start(&user.client, config, metrics, observe::discard_logger());
@@ -300,16 +302,17 @@ impl Client {
         self.front.resign(won.leader).await.map(drop)
     }
 
-    /// One stream. It gets watches that begin now or a while ago, asks for progress, and is read with pauses.
+    /// One stream. It gets watches that begin now or a while ago, gives some up, asks for progress, and is read with
+    /// pauses. So its span grows and shrinks.
     async fn watch(&self, starts: &mut Vec<i64>) -> Result<(), Error> {
         starts.push(revision(self.range(prefix("none")).await?.header));
         let (sender, requests) = unbounded();
         let answers = self.front.watch(requests.boxed(), self.user.one_in(2));
-        let mut stream =
-            Stream { number: self.number(), sender, answers, unread: VecDeque::new(), asked: Vec::new(), progress: 0 };
+        let (unread, asked, live) = Default::default();
+        let mut stream = Stream { number: self.number(), sender, answers, unread, asked, live, progress: 0 };
         while self.is_working() && !self.user.one_in(100) {
             match self.user.within(0, 9) {
-                0 | 1 if stream.asked.len() < 6 => {
+                0 | 1 if stream.live.len() < 6 => {
                     let keys = if self.user.one_in(3) {
                         RangeRequest { key: self.key(), ..Default::default() }
                     } else {
@@ -332,17 +335,27 @@ impl Client {
                         ..Default::default()
                     };
                     stream.asked.push(request.clone());
+                    stream.live.push(watch_id);
+                    self.tell(EtcdEvent::Asks { stream: stream.number, id: watch_id, start: start_revision });
                     stream.send(RequestUnion::CreateRequest(request));
                     stream.ask_progress();
                 }
                 2 | 3 => stream.ask_progress(),
                 4 => self.user.rest(30 * MOMENT).await,
                 5 => starts.push(revision(self.range(prefix("none")).await?.header)),
-                6 if self.user.one_in(20) => drop(
-                    self.front
-                        .compact(CompactionRequest { revision: self.user.pick(starts), ..Default::default() })
-                        .await,
-                ),
+                6 if self.user.one_in(20) => {
+                    let revision = self.user.pick(starts);
+                    if self.front.compact(CompactionRequest { revision, ..Default::default() }).await.is_ok() {
+                        self.tell(EtcdEvent::Compacted(revision));
+                    }
+                }
+                // The first watch stays.
+                7 if stream.live.len() > 1 && self.user.one_in(2) => {
+                    for watch_id in stream.live.split_off(self.user.pick(&[1, stream.live.len() - 1])) {
+                        self.tell(EtcdEvent::Cancels { stream: stream.number, id: watch_id });
+                        stream.send(RequestUnion::CancelRequest(WatchCancelRequest { watch_id }));
+                    }
+                }
                 _ => {}
             }
             let host = self.user.client.host();
@@ -367,16 +380,8 @@ impl Client {
             stream.unread = stream.answers.next(&mut |_| true).await?;
         }
         let response = stream.unread.pop_front().expect("a stream with memory gives an answer");
-        let id = response.watch_id;
-        if response.created && !response.canceled {
-            let WatchCreateRequest { key, range_end, start_revision, .. } = stream.asked[id as usize - 1].clone();
-            let keys = KeyRange::new(key.clone(), if range_end.is_empty() { successor(&key) } else { range_end });
-            let after = if start_revision == 0 { revision(response.header) } else { start_revision - 1 };
-            self.tell(EtcdEvent::Watches { stream: stream.number, id, keys, after });
-        } else if !response.created {
-            stream.progress = stream.progress.saturating_sub(u64::from(id < 0));
-            self.tell(EtcdEvent::Told(stream.number, Arc::new(response)));
-        }
+        stream.progress = stream.progress.saturating_sub(u64::from(response.watch_id < 0 && !response.created));
+        EtcdEvent::of_answer(stream.number, &stream.asked, response).into_iter().for_each(|event| self.tell(event));
         Ok(())
     }
 }
@@ -388,6 +393,8 @@ struct Stream {
     unread: VecDeque<WatchResponse>,
     /// The watch with the id 1 comes first.
     asked: Vec<WatchCreateRequest>,
+    /// The ids of the watches that the client has not given up.
+    live: Vec<i64>,
     /// The progress requests without an answer.
     progress: u64,
 }

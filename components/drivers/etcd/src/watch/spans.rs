@@ -1,0 +1,245 @@
+//! The spans of a front: the ranges of keys that it reads for its watches (E18).
+//!
+//! The keys of a span never change. Other spans *replace* it, and it goes on until it has reached their start.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::channel::oneshot;
+use txn::watch::{WatchError, WatchHandle};
+use types::{Instant, KeyRange, planted};
+
+use super::ring::Ring;
+
+/// A replaced span goes on at most so long. It may wait for a region that nobody watches any more.
+const MAX_HAND_OVER: Duration = Duration::from_secs(3);
+/// The most replaced spans that keep their rings.
+const MAX_REPLACED: usize = 8;
+
+/// The younger span has the larger id.
+pub type SpanId = u64;
+
+pub struct Span {
+    pub keys: KeyRange,
+    /// `None` until the reader is open.
+    pub feed: Option<Feed>,
+    /// When the ring's mark has last risen.
+    pub risen: Instant,
+    /// When the reader has last waited for no region, and not for the coordinator.
+    pub heard: Instant,
+    pub failure: Option<WatchError>,
+    /// When a stream has last wished for keys of this span.
+    used: Instant,
+    replaced: Option<Instant>,
+    /// The reader ends when this is dropped.
+    running: Option<oneshot::Sender<()>>,
+}
+
+/// What one reader has read.
+pub struct Feed {
+    /// The reader has begun above this revision.
+    pub start: i64,
+    pub ring: Ring,
+    pub handle: WatchHandle,
+}
+
+/// A span that needs a reader, until `ended` completes.
+pub struct NewSpan {
+    pub id: SpanId,
+    pub keys: KeyRange,
+    pub ended: oneshot::Receiver<()>,
+}
+
+/// The spans that are not replaced are *current*. They share no key.
+#[derive(Default)]
+pub struct Spans {
+    pub all: BTreeMap<SpanId, Span>,
+    last_id: SpanId,
+}
+
+impl Span {
+    pub fn is_current(&self) -> bool {
+        self.replaced.is_none()
+    }
+
+    pub fn is_running(&self) -> bool {
+        self.running.is_some()
+    }
+
+    pub fn has(&self, keys: &KeyRange) -> bool {
+        self.keys.encloses(keys) || planted!("outsider-joins") && self.keys.overlaps(keys)
+    }
+}
+
+impl Spans {
+    /// The open spans that have all these keys.
+    pub fn feeds<'a>(&'a self, keys: &KeyRange) -> impl Iterator<Item = (SpanId, &'a Span, &'a Feed)> {
+        self.all.iter().filter_map(|(id, span)| Some((*id, span, span.feed.as_ref().filter(|_| span.has(keys))?)))
+    }
+
+    /// The youngest span that has the next events above a revision, or else the youngest one that will get them.
+    pub fn next(&self, keys: &KeyRange, after: i64) -> Option<(SpanId, &Feed)> {
+        let reaching = self
+            .feeds(keys)
+            .filter(|(_, span, feed)| feed.ring.floor <= after && (after < feed.ring.mark || span.is_running()));
+        reaching.max_by_key(|(id, _, feed)| (after < feed.ring.mark, *id)).map(|(id, _, feed)| (id, feed))
+    }
+
+    /// Notes a wish at the current span that has its keys. False if there is none.
+    pub fn serve(&mut self, wish: &KeyRange, now: Instant) -> bool {
+        let span = self.all.values_mut().find(|span| span.is_current() && span.keys.encloses(wish));
+        span.map(|span| span.used = now).is_some()
+    }
+
+    /// The keys of the current spans that were used within a period.
+    pub fn used(&self, now: Instant, period: Duration) -> Vec<KeyRange> {
+        let used = self.all.values().filter(|span| span.is_current() && now.since(span.used) < period);
+        used.map(|span| span.keys.clone()).collect()
+    }
+
+    /// Makes these ranges the current spans.
+    pub fn replace(&mut self, mut ranges: Vec<KeyRange>, now: Instant) -> Vec<NewSpan> {
+        for span in self.all.values_mut().filter(|span| span.is_current()) {
+            match ranges.iter().position(|keys| *keys == span.keys) {
+                Some(at) => drop(ranges.remove(at)),
+                None => span.replaced = Some(now),
+            }
+        }
+        ranges.into_iter().map(|keys| self.add(keys, now)).collect()
+    }
+
+    fn add(&mut self, keys: KeyRange, now: Instant) -> NewSpan {
+        let (running, ended) = oneshot::channel();
+        let span = Span {
+            keys: keys.clone(),
+            feed: None,
+            risen: now,
+            heard: now,
+            failure: None,
+            used: now,
+            replaced: None,
+            running: Some(running),
+        };
+        self.last_id += 1;
+        self.all.insert(self.last_id, span);
+        NewSpan { id: self.last_id, keys, ended }
+    }
+
+    /// Takes a span's new reader, and hurries the spans before it to its start.
+    pub fn open(&mut self, id: SpanId, start: i64, handle: WatchHandle) {
+        let Some(keys) = self.all.get(&id).map(|span| span.keys.clone()) else { return };
+        for (_, older) in self.all.range_mut(..id).filter(|(_, older)| older.keys.overlaps(&keys)) {
+            let Some(feed) = &mut older.feed else { continue };
+            feed.handle.want(crate::revision::timestamp(start));
+            if planted!("reader-switches-early") {
+                feed.ring.mark = start;
+                older.running = None;
+            }
+            if planted!("ring-has-one-floor") {
+                older.keys = hull(Some(&older.keys), &keys);
+            }
+        }
+        let span = self.all.get_mut(&id).expect("it was found above");
+        span.feed = Some(Feed { start, ring: Ring::new(start), handle });
+        span.failure = None;
+    }
+
+    /// Ends the readers that have handed over, and forgets the spans that were replaced a period ago. Returns whether a
+    /// reader has ended.
+    pub fn settle(&mut self, now: Instant, period: Duration) -> bool {
+        let mut has_ended = false;
+        let replaced = Vec::from_iter(self.all.iter().rev().filter_map(|(id, span)| Some((*id, span.replaced?))));
+        for (younger, (id, since)) in replaced.into_iter().enumerate() {
+            let is_surplus = younger >= MAX_REPLACED;
+            if is_surplus || now.since(since) >= MAX_HAND_OVER || self.has_handed_over(&self.all[&id]) {
+                has_ended |= self.all.get_mut(&id).and_then(|span| span.running.take()).is_some();
+            }
+            if is_surplus || !self.all[&id].is_running() && now.since(since) >= period {
+                self.all.remove(&id);
+            }
+        }
+        has_ended
+    }
+
+    fn has_handed_over(&self, old: &Span) -> bool {
+        let Some(Feed { ring, .. }) = &old.feed else { return true };
+        let mut successors = self.all.values().filter(|span| span.is_current() && span.keys.overlaps(&old.keys));
+        successors.all(|span| span.feed.as_ref().is_some_and(|feed| feed.start <= ring.mark))
+    }
+
+    /// The memory of all rings.
+    pub fn bytes(&self) -> usize {
+        self.all.values().filter_map(|span| span.feed.as_ref()).map(|feed| feed.ring.bytes).sum()
+    }
+
+    /// Takes the excess from the largest ring. That is enough after one push: the excess is at most what was pushed.
+    pub fn trim(&mut self, max_bytes: usize) {
+        let excess = self.bytes().saturating_sub(max_bytes);
+        let rings = self.all.values_mut().filter_map(|span| Some(&mut span.feed.as_mut()?.ring));
+        if let Some(largest) = rings.max_by_key(|ring| ring.bytes) {
+            largest.trim(largest.bytes.saturating_sub(excess));
+        }
+    }
+}
+
+/// The least range that encloses both.
+pub fn hull(one: Option<&KeyRange>, other: &KeyRange) -> KeyRange {
+    let Some(one) = one else { return other.clone() };
+    let last = if one.end.is_empty() || !other.is_below_end(&one.end) { one } else { other };
+    KeyRange::new((&one.start).min(&other.start).clone(), last.end.clone())
+}
+
+/// At most so many ranges that share no key. Each given range lies within one of them.
+pub fn cut(mut ranges: Vec<KeyRange>, most: usize) -> Vec<KeyRange> {
+    ranges.sort_by(|one, other| one.start.cmp(&other.start));
+    ranges.dedup_by(|next, last| {
+        let overlaps = last.overlaps(next);
+        if overlaps {
+            *last = hull(Some(last), next);
+        }
+        overlaps
+    });
+    // The widest gaps stay. Keys with a long common prefix are near each other, and often of one application.
+    let common = |at: &usize| {
+        ranges[at - 1].start.iter().zip(&ranges[*at].start).take_while(|(one, other)| one == other).count()
+    };
+    let mut gaps = Vec::from_iter(1..ranges.len());
+    gaps.sort_by_key(common);
+    gaps.truncate(most - 1);
+    let mut spans = Vec::<KeyRange>::new();
+    for (at, range) in ranges.into_iter().enumerate() {
+        match spans.last_mut().filter(|_| !gaps.contains(&at)) {
+            Some(last) => last.end = range.end,
+            None => spans.push(range),
+        }
+    }
+    spans
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use types::seed::Rng;
+
+    use super::*;
+
+    #[test]
+    fn each_range_lies_in_one_span_and_spans_share_no_key() {
+        let mut rng = Rng::new(5);
+        for most in (1..5).cycle().take(2000) {
+            let mut key = || Bytes::from_iter((0..rng.below(4)).map(|_| rng.below(4) as u8));
+            let ranges = Vec::from_iter((0..6).map(|_| KeyRange::new(key(), key())).filter(|range| !range.is_empty()));
+            let spans = cut(ranges.clone(), most);
+            assert!(spans.len() <= most && spans.windows(2).all(|pair| !pair[0].overlaps(&pair[1])), "{spans:?}");
+            assert!(ranges.iter().all(|range| spans.iter().any(|span| span.encloses(range))), "{ranges:?}");
+            assert_eq!(cut(spans.clone(), most), spans);
+        }
+    }
+
+    #[test]
+    fn neighbours_stay_apart_until_the_bound_joins_the_nearest() {
+        let ranges = vec![KeyRange::new("a", "b/1"), KeyRange::new("b/1", "b/2"), KeyRange::new("b/2", "")];
+        assert_eq!(cut(ranges.clone(), 3), ranges);
+        assert_eq!(cut(ranges, 2), [KeyRange::new("a", "b/1"), KeyRange::new("b/1", "")]);
+    }
+}
