@@ -84,7 +84,9 @@ impl Run<'_, '_> {
     fn plan<'a: 'b, 'b>(&'b mut self, request: &'a TxnRequest) -> BoxFuture<'b, Result<Plan<'a>, Stop>> {
         Box::pin(async move {
             let single = request.compare.iter().filter(|compare| compare.range_end.is_empty());
-            self.prefetch(single.map(|compare| compare.key.clone()).collect()).await?;
+            // At a front each read is a round trip. As a rule the compares hold, or the other branch reads their keys.
+            let likely = request.success.iter().filter(|_| self.front.is_some()).filter_map(single_key);
+            self.prefetch(single.map(|compare| &compare.key).chain(likely).cloned().collect()).await?;
             let mut succeeded = true;
             for compare in &request.compare {
                 succeeded = succeeded && self.compare(compare).await?;

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::channel::oneshot;
-use futures::future::join;
+use futures::future::{join, try_join};
 use futures::stream::BoxStream;
 use layer::unless;
 use observe::LeaseMetrics;
@@ -265,9 +265,12 @@ impl Front {
         self.context.newest_header()
     }
 
-    /// Asks the cluster for its present revision.
+    /// Asks the cluster for its present revision. The same question brings start timestamps for the next writes (N7).
     pub async fn sync(&self) -> Result<(), Error> {
-        self.context.present().await.map(drop)
+        self.context.ready().await?;
+        let client = self.context.client();
+        try_join(client.timestamp(), client.prepare_commands()).await?;
+        Ok(())
     }
 }
 

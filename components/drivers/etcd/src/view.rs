@@ -59,6 +59,8 @@ pub struct View {
     txn: Option<Transaction>,
     /// The single keys that were read, as the snapshot has them.
     read: Pairs,
+    /// Keys that were fetched ahead. They count as read only when they are used.
+    ahead: Pairs,
     own: Pairs,
 }
 
@@ -77,7 +79,7 @@ impl Pages {
 
 impl View {
     pub fn new(snapshot: Snapshot, txn: Option<Transaction>) -> Self {
-        Self { snapshot, txn, read: Pairs::new(), own: Pairs::new() }
+        Self { snapshot, txn, read: Pairs::new(), ahead: Pairs::new(), own: Pairs::new() }
     }
 
     pub fn snapshot(&self) -> &Snapshot {
@@ -103,17 +105,22 @@ impl View {
         if let Some(known) = self.own.get(key).or_else(|| self.read.get(key)) {
             return Ok(known.clone());
         }
-        let (key, pair) = self.fetch(key.clone()).await?;
-        if self.txn.is_some() {
-            room.take(pair.as_ref().map_or(0, records::weight))?;
+        let (pair, has_room) = match self.ahead.remove(key) {
+            Some(pair) => (pair, true),
+            None => (self.fetch(key.clone()).await?.1, false),
+        };
+        if let Some(txn) = &self.txn {
+            let stored = records::stored_key(key);
+            txn.depend_on(KeyRange::new(stored.clone(), successor(&stored)));
+            room.take(pair.as_ref().filter(|_| !has_room).map_or(0, records::weight))?;
         }
-        self.read.insert(key, pair.clone());
+        self.read.insert(key.clone(), pair.clone());
         Ok(pair)
     }
 
     /// Reads keys side by side, for later calls of [`get`](Self::get).
     pub(crate) async fn prefetch(&mut self, mut keys: Vec<Bytes>, room: &mut Room<'_>) -> Result<(), Stop> {
-        keys.retain(|key| !self.read.contains_key(key));
+        keys.retain(|key| !self.read.contains_key(key) && !self.ahead.contains_key(key));
         keys.sort();
         keys.dedup();
         if keys.len() < 2 {
@@ -127,15 +134,12 @@ impl View {
             found.push((key, pair));
         }
         drop(reads);
-        self.read.extend(found);
+        self.ahead.extend(found);
         Ok(())
     }
 
     async fn fetch(&self, key: Bytes) -> Result<(Bytes, Option<KeyValue>), txn::Error> {
         let stored = records::stored_key(&key);
-        if let Some(txn) = &self.txn {
-            txn.depend_on(KeyRange::new(stored.clone(), successor(&stored)));
-        }
         Ok((key, self.snapshot.get_versioned(stored).await?.map(records::decode)))
     }
 

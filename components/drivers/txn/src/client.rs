@@ -129,6 +129,16 @@ impl Client {
         self.cluster.timestamp().await
     }
 
+    /// Takes start timestamps ahead, so that the commands of the next second need no question for theirs (N7).
+    ///
+    /// # Errors
+    /// When the oracle gives none within the timeout.
+    #[doc(hidden)]
+    pub async fn prepare_commands(&self) -> Result<(), Error> {
+        self.cluster.oracle().restock(self.cluster.deadline()).await?;
+        Ok(())
+    }
+
     /// About the time since a timestamp, without a question to the oracle.
     pub fn age_of(&self, timestamp: Timestamp) -> Duration {
         self.cluster.oracle().estimate().map_or(Duration::ZERO, |now| now.since(timestamp))

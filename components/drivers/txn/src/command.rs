@@ -37,6 +37,15 @@ impl ClusterSession {
         self.old_store_until.store((self.host().now() + OLD_STORE_PAUSE).0, Ordering::Relaxed);
     }
 
+    /// Whether the keys of a command lie in several regions, as far as the regions are known.
+    pub async fn is_divided(&self, command: &CommandRequest) -> Result<bool, Error> {
+        if command.keys.len() < 2 && command.ranges.is_empty() {
+            return Ok(false);
+        }
+        let Some(rows) = key::span(command) else { return Ok(false) };
+        Ok(!self.host().locate(&Target::at(rows.start.clone(), self.deadline())).await?.range.encloses(&rows))
+    }
+
     /// Waits for the answer until `end`. The only error is `Undetermined`.
     pub async fn try_command(&self, command: &CommandRequest, end: Instant, retry: &Retry<'_>) -> Result<Tried, Error> {
         let rows = key::span(command).filter(|_| fits_group(command) && !self.has_met_old_store());

@@ -14,7 +14,7 @@ use layer::slow::{Phase, during};
 use layer::{Host, Pauses, Reply, Retry};
 use mvcc::Mvcc;
 use parking_lot::Mutex;
-use types::{Instant, RequestError, SafePoints, Timestamp};
+use types::{Instant, RequestError, SafePoints, Timestamp, planted};
 
 /// The pauses between the tries of a command or a question. Most locks go within a few milliseconds.
 pub const PAUSES: Pauses = Pauses::growing_ms(2, 200);
@@ -25,7 +25,14 @@ const MAX_SHARES: u32 = 1024;
 /// A client takes so many start timestamps of commands at a time, and uses them for so long (N1).
 const STOCK: u32 = 256;
 const STOCK_AGE: Duration = Duration::from_secs(1);
-/// The longest wait for one answer. All later callers wait behind this question.
+/// With so few left, the next ones are ordered.
+const LOW_STOCK: u64 = 64;
+/// The next question leaves when the last one is answered, or so old. Callers at a distant oracle would otherwise wait
+/// for two round trips (N7).
+const QUESTION_GAP: Duration = Duration::from_millis(5);
+/// The most questions that have been overtaken, and have no answer yet.
+const MAX_OVERTAKEN: usize = 64;
+/// The longest wait for one answer.
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(3);
 const SILENT: RequestError = RequestError::ServerIsBusy { reason: "the coordinator has not answered in time" };
 
@@ -72,13 +79,15 @@ pub fn fits(last: Timestamp, count: u32) -> bool {
 /// Names the members for which a new embedded cluster still waits.
 pub type MissingMembers = Box<dyn Fn() -> Option<String> + Send + Sync>;
 
-/// An oracle with at most one question of each kind in flight.
+/// An oracle whose callers share their questions.
 pub struct SharedOracle {
     oracle: Arc<dyn Oracle>,
     host: Host<Mvcc>,
     timestamps: Queue<Timestamp>,
     safe_points: Queue<SafePoints>,
-    /// The last timestamp, or zero, and when it came. Each request reads them, so they have no lock.
+    /// Each overtaken question holds a clone.
+    overtaken: Arc<()>,
+    /// The largest timestamp, or zero, and when it came. Each request reads them, so they have no lock.
     last: AtomicU64,
     last_came: AtomicU64,
     /// The timestamp that stale reads share, and when its question began.
@@ -93,12 +102,16 @@ pub struct SharedOracle {
 struct Stock {
     unused: Range<u64>,
     usable_until: Instant,
-    /// Whether a caller asks for the next ones.
-    is_ordered: bool,
+    /// Until this moment the next ones count as ordered.
+    ordered_until: Instant,
 }
 
 /// A caller, with the number of timestamps that it wants.
 type Caller<T> = (u32, oneshot::Sender<Result<T, RequestError>>);
+
+fn wanted<T>(callers: &[Caller<T>]) -> u32 {
+    callers.iter().map(|(count, _)| count).sum()
+}
 
 /// The callers that wait for the next question. `None` while no task asks.
 type Queue<T> = Mutex<Option<VecDeque<Caller<T>>>>;
@@ -146,9 +159,12 @@ impl Shareable for Timestamp {
     }
 
     fn note(self, shared: &SharedOracle) {
-        shared.last_came.store(shared.host.now().0, Ordering::Relaxed);
-        // After the time: a new timestamp with an old time would give an estimate that is too high.
-        shared.last.store(self.0, Ordering::Release);
+        // Answers may overtake each other.
+        if Some(self) > shared.last() {
+            shared.last_came.fetch_max(shared.host.now().0, Ordering::Relaxed);
+            // After the time: a new timestamp with an old time would give an estimate that is too high.
+            shared.last.fetch_max(self.0, Ordering::Release);
+        }
     }
 
     /// A start timestamp names its transaction, so each caller gets its own.
@@ -169,8 +185,20 @@ impl Shareable for SafePoints {
 
 impl SharedOracle {
     pub fn new(host: Host<Mvcc>, oracle: Arc<dyn Oracle>, missing_members: MissingMembers) -> Arc<Self> {
-        let (timestamps, safe_points, last, last_came, stale, birth, stock) = Default::default();
-        Arc::new(Self { oracle, host, timestamps, safe_points, last, last_came, stale, birth, stock, missing_members })
+        let (timestamps, safe_points, overtaken, last, last_came, stale, birth, stock) = Default::default();
+        Arc::new(Self {
+            oracle,
+            host,
+            timestamps,
+            safe_points,
+            overtaken,
+            last,
+            last_came,
+            stale,
+            birth,
+            stock,
+            missing_members,
+        })
     }
 
     /// A new timestamp, from a question that leaves after this call.
@@ -196,22 +224,38 @@ impl SharedOracle {
     /// given that one.
     pub async fn name(self: &Arc<Self>, fence: Timestamp, deadline: Instant) -> Result<Timestamp, RequestError> {
         let now = self.host.now();
-        let is_ordered = {
+        let (name, must_order) = {
             let mut stock = self.stock.lock();
             if now >= stock.usable_until {
-                *stock = Stock { usable_until: now + STOCK_AGE, ..Stock::default() };
+                stock.unused.start = stock.unused.end;
             }
-            if let Some(name) = stock.unused.find(|name| *name > fence.0) {
-                return Ok(Timestamp(name));
+            let name = stock.unused.find(|name| *name > fence.0).map(Timestamp);
+            let must_order = stock.unused.end - stock.unused.start < LOW_STOCK && now >= stock.ordered_until;
+            if must_order {
+                stock.ordered_until = now + STOCK_AGE;
             }
-            std::mem::replace(&mut stock.is_ordered, true)
+            (name, must_order)
         };
-        if is_ordered {
-            return self.timestamp(deadline).await;
+        let Some(name) = name else {
+            return if must_order { self.restock(deadline).await } else { self.timestamp(deadline).await };
+        };
+        if must_order {
+            let shared = Arc::clone(self);
+            // After a failure the stock runs out, and a caller gets the error.
+            self.host.spawn(async move { drop(shared.restock(now + STOCK_AGE).await) });
         }
+        Ok(name)
+    }
+
+    /// Replaces the stock of [`name`](Self::name), and gives the first of the new timestamps.
+    pub async fn restock(self: &Arc<Self>, deadline: Instant) -> Result<Timestamp, RequestError> {
+        let usable_until = self.host.now() + STOCK_AGE;
         let end = self.retry(deadline, &|| self.join::<Timestamp>(STOCK)).await?.0 + 1;
         let first = end.saturating_sub(STOCK.into());
-        *self.stock.lock() = Stock { unused: first + 1..end, usable_until: now + STOCK_AGE, is_ordered: false };
+        let mut stock = self.stock.lock();
+        if end > stock.unused.end {
+            *stock = Stock { unused: first + 1..end, usable_until, ordered_until: Instant::ORIGIN };
+        }
         Ok(Timestamp(first))
     }
 
@@ -268,7 +312,7 @@ impl SharedOracle {
         self.oracle.has_chosen_id()
     }
 
-    /// The oracle's last answer.
+    /// The oracle's largest answer.
     pub fn last(&self) -> Option<Timestamp> {
         Some(Timestamp(self.last.load(Ordering::Acquire))).filter(|last| *last != Timestamp::ZERO)
     }
@@ -326,19 +370,42 @@ impl SharedOracle {
         }
     }
 
-    async fn serve<T: Shareable>(&self) {
+    async fn serve<T: Shareable>(self: &Arc<Self>) {
         // The callers are fixed before the question leaves. The answer may be older than the call of a later caller.
-        while let Some(callers) = self.next_callers::<T>() {
-            let mut behind = callers.iter().map(|(count, _)| count).sum();
-            let question = T::ask(&*self.oracle, behind);
-            let answer = self.host.before(self.host.now() + QUESTION_TIMEOUT, question).await.unwrap_or(Err(SILENT));
-            if let Ok(answer) = &answer {
-                answer.note(self);
+        while let Some(mut callers) = self.next_callers::<T>() {
+            let asked = self.host.now();
+            let mut question = T::ask(&*self.oracle, wanted(&callers));
+            let gap = QUESTION_GAP;
+            planted!("joins-sent-question", gap = QUESTION_TIMEOUT);
+            if let Some(answer) = self.host.before(asked + gap, &mut question).await {
+                if planted!("joins-sent-question") {
+                    callers.extend(T::queue(self).lock().iter_mut().flat_map(|waiting| waiting.drain(..)));
+                }
+                self.deliver(answer, callers);
+                continue;
             }
-            for (count, caller) in callers {
-                behind -= count;
-                let _ = caller.send(answer.clone().map(|answer| answer.share(behind.into())));
+            let shared = Arc::clone(self);
+            let rest = async move {
+                let answer = shared.host.before(asked + QUESTION_TIMEOUT, question).await;
+                shared.deliver(answer.unwrap_or(Err(SILENT)), callers);
+            };
+            if Arc::strong_count(&self.overtaken) > MAX_OVERTAKEN {
+                rest.await;
+            } else {
+                let overtaken = Arc::clone(&self.overtaken);
+                self.host.spawn(rest.map(move |()| drop(overtaken)));
             }
+        }
+    }
+
+    fn deliver<T: Shareable>(&self, answer: Result<T, RequestError>, callers: Vec<Caller<T>>) {
+        if let Ok(answer) = &answer {
+            answer.note(self);
+        }
+        let mut behind = wanted(&callers);
+        for (count, caller) in callers {
+            behind -= count;
+            let _ = caller.send(answer.clone().map(|answer| answer.share(behind.into())));
         }
     }
 

@@ -209,6 +209,13 @@ impl<L: Layer> Host<L> {
         Ok(self.route(target).await?.region)
     }
 
+    /// Whether the known route to a stored key leads to the [nearest](Links::nearest) replica. It asks no one.
+    #[doc(hidden)]
+    pub fn is_led_nearby(&self, key: &Bytes) -> bool {
+        let is_near = |route: Route| self.links.nearest(&route.region).is_some_and(|near| near.id == route.peer.id);
+        self.cache.find(Seek::At(key)).is_some_and(is_near)
+    }
+
     /// At most `limit` of the regions that this store leads, in the order of their keys, from the first one that starts
     /// at or after `from`. Empty outside of a store.
     pub fn led(&self, from: &[u8], limit: usize) -> Vec<Led> {

@@ -274,6 +274,10 @@ scenes! {
     a_commit_is_swept_in_doubt: 1;
     // A serializable transaction validates the keys that its scans found, and not their ranges (T24).
     two_scans_miss_each_other: 1;
+    // A client takes its commit timestamp before its keys are locked (N7).
+    a_reader_overtakes_a_prewrite: 1;
+    // A client commits before its validation has answered (T24).
+    a_validation_fails: 1;
     // A validation compares the safe point with the commit timestamp, and not with the start (T24).
     a_read_key_is_deleted_and_swept: 1;
 

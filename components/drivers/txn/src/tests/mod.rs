@@ -26,5 +26,6 @@ mod tables;
 mod tickets;
 mod ties;
 mod timestamps;
+mod trips;
 mod watches;
 mod world;

@@ -65,6 +65,10 @@ pub struct WorldState {
     pub denies_barriers: AtomicBool,
     pub safe_points: Mutex<SafePoints>,
     pub timestamp_questions: AtomicU64,
+    /// How much longer than a message the oracle's next timestamps travel.
+    pub oracle_delay: Mutex<Duration>,
+    /// The region whose leader is the nearest replica.
+    pub near: Mutex<Option<RegionId>>,
     pub scarce_bytes: Mutex<Option<u64>>,
     /// Whether the store is of a release without watches.
     pub is_released: AtomicBool,
@@ -365,11 +369,15 @@ impl Links<Mvcc> for Wire {
         shared.sleep_until(shared.now() + LATENCY).then(move |()| shared.deliver(to, call)).boxed()
     }
 
-    /// Each prewrite counts as a written key of each region.
+    fn nearest(&self, region: &RegionDescriptor) -> Option<Peer> {
+        (*self.0.near.lock() == Some(region.id)).then_some(PEER)
+    }
+
     fn scarce_bytes(&self) -> Option<u64> {
         *self.0.scarce_bytes.lock()
     }
 
+    /// Each prewrite counts as a written key of each region.
     fn led(&self, from: &[u8], limit: usize) -> Vec<Led> {
         let written_keys = self.0.sent.lock().iter().filter(|sent| matches!(sent, Request::Prewrite(_))).count() as u64;
         let regions = self.0.regions.lock();
@@ -388,7 +396,8 @@ impl Oracle for Wire {
         let clock = Timestamp::from_parts(1_700_000_000_000 + self.0.now().0 / 50_000_000 * 50, 0);
         let mut last = self.0.last_timestamp.lock();
         *last = Timestamp(clock.max(*last).get() + u64::from(count));
-        self.answer(*last)
+        let last = *last;
+        self.0.sleep_until(self.0.now() + LATENCY + *self.0.oracle_delay.lock()).map(move |()| Ok(last)).boxed()
     }
 
     fn safe_points(&self) -> Reply<SafePoints> {

@@ -103,6 +103,8 @@ impl Commit {
     }
 
     async fn decide(&mut self) -> Result<Timestamp, Error> {
+        let cluster = &self.owner.cluster;
+        let too_early = if planted!("timestamp-beside-prewrite") { cluster.timestamp().await.ok() } else { None };
         loop {
             let batches = self.batches().await?;
             self.protocol = self.fastest(batches.len());
@@ -135,7 +137,7 @@ impl Commit {
         }
         self.protocol = Protocol::TwoPhase;
         let undetermined = UndeterminedFlag::default();
-        match self.commit_primary(&undetermined).await {
+        match self.commit_primary(&undetermined, too_early).await {
             Err(error) if undetermined.is_set() => self.settle(error).await,
             result => result,
         }
@@ -173,14 +175,23 @@ impl Commit {
     }
 
     /// The second phase. The commit timestamp is taken after all keys are locked, so every read above it meets a lock
-    /// or the version.
-    async fn commit_primary(&self, undetermined: &UndeterminedFlag) -> Result<Timestamp, Error> {
+    /// or the version. Only a planted bug has one that is `too_early`.
+    async fn commit_primary(
+        &self,
+        undetermined: &UndeterminedFlag,
+        mut too_early: Option<Timestamp>,
+    ) -> Result<Timestamp, Error> {
         let Owner { cluster, primary, .. } = &self.owner;
         let retry = cluster.retry();
         loop {
             let commit_ts = cluster.timestamp().await?;
-            validate(cluster, &self.reads, self.owner.start_ts, commit_ts, true).await?;
+            planted!("timestamp-beside-prewrite", commit_ts = too_early.take().unwrap_or(commit_ts));
             let request = self.owner.resolver().commit(vec![primary.clone()], commit_ts);
+            if planted!("commit-beside-validate") {
+                cluster.call(primary, request.clone()).await?;
+            }
+            // Before the commit, which nothing can take back.
+            validate(cluster, &self.reads, self.owner.start_ts, commit_ts, true).await?;
             match cluster.call_stored(key::encode(primary), undetermined, request).await?.1.error {
                 None => return Ok(commit_ts),
                 // A reader has passed the locks, so the commit must lie above that reader.

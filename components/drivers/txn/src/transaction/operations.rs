@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
 use layer::BoxFuture;
+use mvcc::key;
 use parking_lot::Mutex;
 use types::{KeyRange, Timestamp};
 
@@ -14,7 +15,7 @@ use super::commit::Commit;
 use super::options::{Isolation, TxnOptions};
 use super::owner::Owner;
 use super::state::{Locks, Open, Phase, State};
-use crate::cluster::{ClusterSession, Direction};
+use crate::cluster::{ClusterSession, Direction, MAX_PARALLEL};
 use crate::error::Error;
 use crate::snapshot::{Pairs, Snapshot, through};
 
@@ -230,7 +231,7 @@ impl TxnCore {
                 drop(heartbeats);
                 (owner, for_update_ts)
             }
-            None => (self.owner(keys[0].clone(), start_ts), Timestamp::ZERO),
+            None => (self.owner(self.primary(&keys).clone(), start_ts), Timestamp::ZERO),
         };
         owner.fit_ttl(keys.len());
         let is_start_fresh = known.is_none();
@@ -243,6 +244,13 @@ impl TxnCore {
             self.cluster.lease_records()?.share(shared_leases, commit_ts);
         }
         Ok(Phase::Committed(commit_ts, Some(protocol)))
+    }
+
+    /// The caller waits for the commit of the primary key, so a key that the own store leads saves a round trip (N7).
+    /// Only the first keys count: their prewrites leave at once, and heartbeats need the primary's lock.
+    fn primary<'a>(&self, keys: &'a [Bytes]) -> &'a Bytes {
+        let is_near = |plain: &&Bytes| keys.len() == 1 || self.cluster.host().is_led_nearby(&key::encode(plain));
+        keys.iter().take(MAX_PARALLEL).find(is_near).unwrap_or(&keys[0])
     }
 }
 

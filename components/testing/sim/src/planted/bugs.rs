@@ -310,6 +310,15 @@ bugs! {
     doubt_that_counts_as_a_failure: "doubt-as-failure", "T23; client-go 1297", Calm in a_resolver_commits_in_doubt,
         "A client reports a failure after a prewrite without an answer.",
         &[("isolation", "is misinformed")];
+    a_caller_that_joins_a_sent_question: "joins-sent-question", "T17", Calm in a_question_is_in_flight,
+        "A caller gets its timestamp from a question that had left before the call.",
+        &[("isolation", "starts below the commit")];
+    a_commit_timestamp_beside_the_prewrites: "timestamp-beside-prewrite", "N7", Calm in a_reader_overtakes_a_prewrite,
+        "A client saves a round trip, and takes its commit timestamp before its keys are locked.",
+        &[("versions", "was read without")];
+    a_commit_beside_its_validation: "commit-beside-validate", "T24", Calm in a_validation_fails,
+        "A client saves a round trip, and commits its primary key before the validation has answered.",
+        &[("isolation", "is misinformed")];
     an_unknown_outcome_as_a_region_error: "unknown-as-region-error", "T13", Calm with Txn,
         "An old client-go gets an answer for a write of unknown outcome, and so reports a failure.",
         &[("isolation", "is misinformed"), ("versions", "has two ends")];

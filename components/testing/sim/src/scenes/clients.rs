@@ -124,3 +124,34 @@ pub(super) fn a_read_key_is_deleted_and_swept(stage: &mut StagedCluster<'_>) -> 
     stage.gc()?;
     stage.commit(skewed).map(drop)
 }
+
+/// The prewrite of a commit in two phases is late. A reader begins meanwhile, and reads the key before and after it.
+pub(super) fn a_reader_overtakes_a_prewrite(stage: &mut StagedCluster<'_>) -> Played {
+    stage.open()?;
+    let (client, tap) = stage.tapped_client();
+    let writer = stage.begin_with(&client, TxnOptions::default())?;
+    stage.read(&writer, "x")?;
+    stage.write(&writer, &["a"]);
+    tap.set(Mishap::HoldsRequests);
+    let commit = stage.start_commit(writer)?;
+    stage.pass(MOMENT)?;
+    let reader = stage.begin()?;
+    stage.read(&reader, "a")?;
+    tap.set(Mishap::None);
+    let outcome = stage.wait(commit)?;
+    require(outcome.is_ok(), "the commit must succeed", outcome)?;
+    stage.read(&reader, "a")?;
+    stage.commit(reader).map(drop)
+}
+
+/// A transaction has read a key of another region, and that key changes before the commit.
+pub(super) fn a_validation_fails(stage: &mut StagedCluster<'_>) -> Played {
+    stage.open()?;
+    let skewed = stage.begin()?;
+    stage.read(&skewed, "a")?;
+    stage.write(&skewed, &["x"]);
+    stage.write_now("a")?;
+    let outcome = stage.commit(skewed)?;
+    require(outcome.as_ref().is_err_and(Error::is_conflict), "the commit must have a conflict", outcome)?;
+    stage.read_now("x")
+}

@@ -168,6 +168,8 @@ pub const SCENES: &[Scene] = &[
     scene!(clients::a_resolver_commits_in_doubt),
     scene!(clients::a_commit_is_swept_in_doubt),
     scene!(clients::two_scans_miss_each_other),
+    scene!(clients::a_reader_overtakes_a_prewrite),
+    scene!(clients::a_validation_fails),
     scene!(clients::a_read_key_is_deleted_and_swept),
     scene!(kept_locks::locks_are_handed_over),
     scene!(kept_locks::a_crash_loses_a_lock),

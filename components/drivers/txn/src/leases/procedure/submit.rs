@@ -67,6 +67,10 @@ impl Leases {
         };
         let cluster = self.client().cluster();
         let mut retry = cluster.retry();
+        // Before the start timestamp, which may cost a round trip.
+        if cluster.is_divided(&command).await? {
+            return Ok(None);
+        }
         let mut resolver = LockResolver::new(cluster, Timestamp::ZERO);
         let mut fence = Timestamp::ZERO;
         let mut obstacles = 0;
