@@ -26,6 +26,11 @@ pub trait Clock: Send + Sync + 'static {
     fn wall_ms(&self) -> u64 {
         1_000_000_000_000 + self.now().0 / 1_000_000
     }
+
+    /// The processor time that the calling thread has used. By default the thread never waits.
+    fn thread_time(&self) -> Duration {
+        self.now().since(Instant::ORIGIN)
+    }
 }
 
 /// Tells the time of day, which may jump; for timestamps that people or other processes read, never for durations.
@@ -72,17 +77,26 @@ impl Clock for MonotonicClock {
     }
 
     fn uptime(&self) -> Uptime {
-        refuse_in_simulation("the monotonic clock");
-        let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-        // SAFETY: the call writes only the struct that it is given.
-        let status = unsafe { libc::clock_gettime(UPTIME_CLOCK, &raw mut time) };
-        assert_eq!(status, 0, "the system has no CLOCK_BOOTTIME");
-        Uptime(time.tv_sec.unsigned_abs() * 1_000_000_000 + time.tv_nsec.unsigned_abs())
+        Uptime(read(UPTIME_CLOCK))
     }
 
     fn wall_ms(&self) -> u64 {
         SystemWallClock.unix_ms()
     }
+
+    fn thread_time(&self) -> Duration {
+        Duration::from_nanos(read(libc::CLOCK_THREAD_CPUTIME_ID))
+    }
+}
+
+/// The nanoseconds of one of the system's clocks.
+fn read(clock: libc::clockid_t) -> u64 {
+    refuse_in_simulation("the monotonic clock");
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: the call writes only the struct that it is given.
+    let status = unsafe { libc::clock_gettime(clock, &raw mut time) };
+    assert_eq!(status, 0, "the system lacks the clock {clock}");
+    time.tv_sec.unsigned_abs() * 1_000_000_000 + time.tv_nsec.unsigned_abs()
 }
 
 /// A clock that stands still until it is advanced; clones show the same time.

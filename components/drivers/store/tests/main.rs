@@ -3,6 +3,7 @@
 #![allow(missing_docs, clippy::unwrap_used)]
 
 mod bootstrap;
+mod bottlenecks;
 mod catch_up;
 mod cover;
 mod entry_size;

@@ -36,6 +36,12 @@ pub trait Layer: Send + Sync + 'static {
     /// row. No row is empty, or a prefix of another row.
     fn row(stored_key: &[u8]) -> Option<&[u8]>;
 
+    /// Whether a border at this row makes many requests dearer. A store then splits there for load only if the region
+    /// is a bottleneck (B12).
+    fn is_costly_border(_row: &[u8]) -> bool {
+        false
+    }
+
     /// The memory of a new tenure.
     fn begin(&self, region: &RegionDescriptor, term: Term) -> Self::Memory;
 

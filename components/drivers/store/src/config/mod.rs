@@ -110,6 +110,7 @@ impl StoreConfig {
         self.log_writer_thread = self.raft_pollers > 1;
         self.apply_pollers = (cores / 4).clamp(1, 4);
         self.reads.quick_threads = (cores / 2).clamp(2, 16);
+        self.split.cores = cores;
         self
     }
 

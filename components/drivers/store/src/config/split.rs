@@ -25,6 +25,8 @@ pub struct SplitConfig {
     pub busy_bytes_per_second: u64,
     /// How many times one after the other a region must be found busy before it is cut.
     pub busy_checks: u32,
+    /// The store's processor cores. They decide whether a busy region is a bottleneck (B12).
+    pub cores: usize,
     /// How long nothing must have happened in a region and its left neighbour before the region ends in the neighbour,
     /// if both are small. Zero where a coordinator plans merges, or none are wanted.
     pub merge_quiet_after: Duration,
@@ -45,6 +47,7 @@ impl Default for SplitConfig {
             busy_requests_per_second: 3_000,
             busy_bytes_per_second: 30 << 20,
             busy_checks: 3,
+            cores: 4,
             merge_quiet_after: Duration::ZERO,
         }
     }

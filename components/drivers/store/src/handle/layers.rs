@@ -124,6 +124,7 @@ impl StoreHandle {
         let own = handle.clone();
         self.parts.layers.attach(Attached {
             row_of: L::row,
+            is_costly_border: L::is_costly_border,
             encoded: Box::new(move |call, responder| own.call_encoded(call, responder)),
             make_handover: Handover::maker(Arc::clone(&handle.layer)),
         });

@@ -59,6 +59,7 @@ pub(crate) type ServeEncoded = Box<dyn Fn(Call<Bytes>, Responder<Result<Bytes, R
 /// The store's one layer, without its types.
 pub(crate) struct Attached {
     pub(crate) row_of: RowOf,
+    pub(crate) is_costly_border: fn(&[u8]) -> bool,
     pub(crate) encoded: ServeEncoded,
     pub(crate) make_handover: MakeHandover,
 }
@@ -130,6 +131,12 @@ impl Layers {
             return Some(key.clone());
         }
         self.row_of()?(key).map(|row| key.slice(..row.len()))
+    }
+
+    /// See [`Layer::is_costly_border`](layer::Layer::is_costly_border). Raw keys have no such border.
+    pub(crate) fn is_costly_border(&self, row: &[u8]) -> bool {
+        self.env.kind.get() != ClusterKind::Raw
+            && self.attached.get().is_some_and(|layer| (layer.is_costly_border)(row))
     }
 
     /// Checks that a region may be split at a key (T7).

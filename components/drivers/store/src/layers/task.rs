@@ -340,7 +340,13 @@ impl Holding {
             sweeps: &layers.env.sweeps,
             deletes: &layers.env.deletes,
         };
-        match task.work.evaluate(&*tenure.memory, &Turn::new(tenure.region(), &*data, &slice)) {
+        let clock = &*layers.env.clock;
+        let began = (!task.is_background && tenure.counters.effort.is_due()).then(|| clock.thread_time());
+        let step = task.work.evaluate(&*tenure.memory, &Turn::new(tenure.region(), &*data, &slice));
+        if let Some(began) = began {
+            tenure.counters.effort.add(clock.thread_time().saturating_sub(began), self.ticket.is_some());
+        }
+        match step {
             Ok(Step::Write(batch, answer)) if !batch.is_empty() => self.propose(layers, batch, answer.is_some()),
             Ok(Step::Answer(()) | Step::Write(_, Some(()))) => self.answer(layers),
             Ok(Step::Again) if tenure.tenure.is_of_replica() => self.release(layers).catch_up(layers),

@@ -11,6 +11,7 @@ use parking_lot::{Mutex, RwLock};
 use types::seed::Seed;
 use types::{Instant, KeyRange, RegionId};
 
+use super::effort::EffortMeter;
 use super::ends::EndBound;
 use super::samples::Samples;
 use super::served::{RequestKind, Served, ServedRequests};
@@ -124,6 +125,7 @@ pub(crate) struct Counters {
     pub(crate) deleted_values: Deletes,
     has_new_deletes: AtomicBool,
     pub(crate) ends: EndBound,
+    pub(crate) effort: EffortMeter,
     samples: Mutex<Samples>,
     size: Mutex<Option<RegionSize>>,
     /// The part of the size that lies in `default`.
@@ -150,6 +152,7 @@ impl Counters {
             deleted_values: Deletes::default(),
             has_new_deletes: AtomicBool::default(),
             ends: EndBound::default(),
+            effort: EffortMeter::default(),
             samples: Mutex::new(Samples::new(seed)),
             size: Mutex::new(None),
             value_bytes: AtomicU64::default(),

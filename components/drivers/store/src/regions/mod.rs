@@ -5,6 +5,7 @@
 //! - A peer is in the table only while it is a member that serves.
 //! - A split or a merge changes the table in one step, so a request never finds a key in two regions.
 
+pub(crate) mod effort;
 mod ends;
 pub mod flow;
 mod notices;

@@ -20,6 +20,7 @@ use crate::env::ids::SplitIds;
 use crate::env::{Env, StoreState};
 use crate::error::StoreError;
 use crate::handle::StoreHandle;
+use crate::layers::Layers;
 use crate::parts::StoreParts;
 use crate::peer::Router;
 use crate::regions::Regions;
@@ -39,6 +40,8 @@ struct Watch {
     due: Option<u64>,
     /// How many times one after the other it was busy.
     busy: u32,
+    /// The same for the times that it was a bottleneck too.
+    strained: u32,
     /// Whether the log has said that the region is too large, and cannot be cut.
     has_warned: bool,
 }
@@ -78,6 +81,7 @@ pub(crate) struct SplitChecker {
     regions: Arc<Regions>,
     router: Arc<Router>,
     repair: Arc<Repair>,
+    layers: Arc<Layers>,
     watches: BTreeMap<RegionId, Watch>,
     /// Where the next pass begins: behind the last region that was measured, so that each gets its turn.
     cursor: RegionId,
@@ -92,7 +96,7 @@ pub(crate) struct SplitChecker {
 
 impl SplitChecker {
     pub(crate) fn new(parts: &Arc<StoreParts>) -> Self {
-        let StoreParts { env, regions, router, repair, disk, .. } = StoreParts::clone(parts);
+        let StoreParts { env, regions, router, repair, disk, layers, .. } = StoreParts::clone(parts);
         let store = StoreHandle::new(Arc::clone(parts));
         Self {
             quiet: QuietRegions::new(store.clone(), &env, &regions),
@@ -102,6 +106,7 @@ impl SplitChecker {
             regions,
             router,
             repair,
+            layers,
             watches: BTreeMap::new(),
             cursor: RegionId::default(),
             pass: 0,
@@ -177,12 +182,14 @@ impl SplitChecker {
         let config = &self.env.config.split;
         let flow = counters.flow();
         let samples = counters.take_samples();
+        let effort = counters.effort.take();
         let pass = self.pass;
         let watch = self.watches.entry(region.id).or_insert(Watch {
             measured: None,
             seen: (pass, flow),
             due: None,
             busy: 0,
+            strained: 0,
             has_warned: false,
         });
         // The passes that left the region out have seen no traffic.
@@ -236,10 +243,12 @@ impl SplitChecker {
             }
         }
         watch.busy = if config.is_busy(passed, time) && !time.is_zero() { watch.busy + 1 } else { 0 };
+        watch.strained = if config.is_bottleneck(effort, time) { watch.busy.min(watch.strained + 1) } else { 0 };
+        let checks = config.busy_checks.max(1);
         if let Some(ids) = ids
-            && watch.busy >= config.busy_checks.max(1)
+            && watch.busy >= checks
             && let keys = self.store.borders_near(load::split_key(&region.range, &samples), &region.range, 1)?
-            && !keys.is_empty()
+            && keys.first().is_some_and(|key| watch.strained >= checks || !self.layers.is_costly_border(key))
         {
             self.begin(&*ids, counters, region, keys, SplitCause::Load);
         }

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use types::KeyRange;
 
 use crate::config::SplitConfig;
+use crate::regions::effort::Effort;
 use crate::regions::flow::RegionFlow;
 
 /// Fewer requests than these say nothing about where the load lies.
@@ -33,6 +34,12 @@ impl SplitConfig {
         };
         exceeds(passed.requests, self.busy_requests_per_second)
             || exceeds(passed.written_bytes + passed.read_bytes, self.busy_bytes_per_second)
+    }
+
+    /// Whether a region's leader limits its rate (B12). The commands of a region run one group at a time, so half a
+    /// core is much for its writes. Reads use all cores, and cost the leader about twice their evaluation.
+    pub(crate) fn is_bottleneck(&self, effort: Effort, time: Duration) -> bool {
+        2 * effort.writes > time || 3 * (effort.writes + effort.reads) > time * self.cores.max(1) as u32
     }
 }
 

@@ -5,7 +5,7 @@
 //! - If a region had enough writes since the last measurement, the checker asks the engine for its estimated size. A
 //!   region that is too large or has too many keys is split ([`size`]).
 //! - A region with too many requests is split at a key that divides its recent requests into two halves (`load`), if
-//!   there is such a key.
+//!   there is such a key. Where the layer calls that border costly, the region must be a bottleneck too (B12).
 //!
 //! The split keys then wait for ids from the source of ids ([`ids`]), and are proposed under the epoch for which they
 //! were chosen. A region that has changed in the meantime refuses the split, and the checker visits it again.

@@ -107,6 +107,10 @@ impl Config {
         snapshots.limits.incoming = server.concurrent_recv_snap_limit;
         snapshots.bytes_per_second = server.snap_io_max_bytes_per_sec;
         config.reserve = server.reserve();
+        // Zero stands for the machine's cores, until the settings are fitted to the machine.
+        if server.cores > 0 {
+            config.split.cores = server.cores;
+        }
         config.max_cached_entry_bytes = self.cached_entry_bytes();
         config.max_deferred_deletions = DEFERRED_DELETIONS;
         config

@@ -51,6 +51,12 @@ impl Layer for Mvcc {
         key::row(stored_key)
     }
 
+    /// A write at the etcd port is a command only within one region (E5). The prefix is shorter than a group of the
+    /// encoding, so the rows begin with it too.
+    fn is_costly_border(row: &[u8]) -> bool {
+        row.starts_with(b"etcd/")
+    }
+
     fn begin(&self, region: &RegionDescriptor, _: Term) -> Memory {
         Memory::new(self, region.range.clone())
     }

@@ -90,6 +90,10 @@ impl Layer for Spy {
         Mvcc::row(stored_key)
     }
 
+    fn is_costly_border(row: &[u8]) -> bool {
+        Mvcc::is_costly_border(row)
+    }
+
     fn attach(&self, store: Arc<dyn Local>) {
         let dice = Dice::fork(self.life.number, "workers", self.life.cell.store.0);
         self.mvcc.attach(ShuffledStore::new(store, Arc::clone(&self.shared), dice));
