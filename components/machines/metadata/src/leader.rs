@@ -175,7 +175,11 @@ impl Leader {
     /// Takes a request: answers it at once, or lets it wait for [`plan_write`](Self::plan_write).
     pub(crate) fn take(&mut self, config: &CoordinatorConfig, at: Moment, request: Request) -> Option<Answer> {
         match request {
-            Request::Timestamps { count, reply } => self.take_timestamps(at, count, reply),
+            Request::Timestamps { count, reply } => {
+                self.placement.count_question();
+                self.take_timestamps(at, count, reply)
+            }
+            Request::OwnTimestamps { count, reply } => self.take_timestamps(at, count, reply),
             Request::SafePoints { reply } => Some(reply.answer(Ok(self.meta.safe_points))),
             Request::StoreHeartbeat { stats, reply } => Some(reply.answer(self.store_heartbeat(at, *stats))),
             Request::RegionHeartbeat { report, reply } => {

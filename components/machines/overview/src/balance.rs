@@ -20,6 +20,19 @@ pub struct Balance {
     pub unfit_regions: u64,
     /// For how long the schedulers have waited for reports (C11).
     pub waiting_seconds: Option<u64>,
+    /// Present while the coordinator stands against the rule for all keys (B13).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub misplaced_coordinator: Option<MisplacedCoordinator>,
+}
+
+/// A coordinator on a store that does not pass the leader constraints.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct MisplacedCoordinator {
+    /// That store.
+    pub store_id: u64,
+    /// Whether a voter that passes them is up, or on its way.
+    pub will_move: bool,
 }
 
 impl Balance {

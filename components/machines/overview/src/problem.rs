@@ -135,7 +135,7 @@ kinds! {
     LowOnSpace = "low-on-space",
     /// Stores give replicas away for lack of space.
     StoreSheds = "store-sheds",
-    /// No store fits the rule of some regions.
+    /// No store fits the rule of some regions, or of the coordinator.
     RuleUnmet = "rule-unmet",
     /// An evicted store keeps leaders.
     EvictionStalled = "eviction-stalled",

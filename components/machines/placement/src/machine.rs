@@ -406,6 +406,11 @@ impl Placement {
         self.patrol(now, share.min(PATROL_ON_STORE_HEARTBEAT), ids, commands);
     }
 
+    /// The coordinator was asked for timestamps, by a message. That counts as load of its store (B13).
+    pub fn count_question(&mut self) {
+        self.cluster.questions.count();
+    }
+
     /// Lets the schedulers work. The caller calls it once in each [`TICK`].
     pub fn tick(&mut self, now: Instant, ids: TakePeerId<'_>, commands: &mut Vec<RegionCommand>) {
         if now.since(self.expired) >= EXPIRY_INTERVAL {
@@ -416,6 +421,7 @@ impl Placement {
             self.system_checked = now;
             self.check_system(now, ids, commands);
         }
+        self.cluster.questions.tick(now);
         self.list_more();
         // The patrol comes before the balancers, so that repairs get the free places first (B6).
         self.patrol(now, PATROL_ON_TICK, ids, commands);

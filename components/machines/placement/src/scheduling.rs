@@ -71,6 +71,18 @@ impl Placement {
         self.context(Instant::ORIGIN).check_rule(rule)
     }
 
+    /// The store of a hosted coordinator that stands against the rule for all keys (B13), and whether the coordinator
+    /// will get away from there: a voter that fits is up or on its way.
+    pub fn misplaced_coordinator(&self, now: Instant) -> Option<(StoreId, bool)> {
+        let cluster = self.cluster();
+        let system = cluster.system()?;
+        let fits = self.context(now).fits_leader(system);
+        let leader = cluster.store(system.leader.store_id).filter(|store| !fits(store))?;
+        let mut voters = system.voters().filter_map(|peer| cluster.store(peer.store_id));
+        let has_heir = voters.any(|store| fits(store) && store.is_connected(now) && !store.is_leaving);
+        Some((leader.id, has_heir || self.operator(system.id()).is_some()))
+    }
+
     /// The stores from which a scheduler has yet to take leaders.
     fn to_evict(&self, now: Instant, scheduler: Scheduler) -> impl Iterator<Item = StoreId> {
         let policy = self.context(now).policy;

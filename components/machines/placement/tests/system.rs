@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use placement::{
-    AdminRequest, LEAST_LEADERSHIP, Placement, PlacementConfig, PlacementError, RegionReport, SplitPolicy,
+    AdminRequest, LEAST_LEADERSHIP, LabelConstraint, LabelOp, Placement, PlacementConfig, PlacementError, RETURN_DELAY,
+    RegionReport, Rule, Rules, SplitPolicy,
 };
 use types::{KeyRange, RegionId, StoreId};
 
@@ -34,8 +35,11 @@ fn hosted(config: PlacementConfig, stores: u64, voters: &[u64]) -> Bench {
 /// A new coordinator begins. All stores report at once, and count regions that never report.
 fn succeed(bench: &mut Bench) {
     let stores: Vec<_> = bench.placement.cluster().stores().cloned().collect();
+    let (rules, evicted) = (bench.placement.rules().clone(), bench.placement.evicted().clone());
     bench.placement = Placement::new(bench.placement.config().clone(), bench.now);
     bench.placement.set_hosted(false);
+    bench.placement.set_rules(rules);
+    bench.placement.set_evicted(evicted);
     for store in stores {
         bench.placement.set_store(bench.now, store.id, &store.labels, store.is_leaving);
     }
@@ -211,4 +215,93 @@ fn a_new_cluster_copies_its_regions_without_limits() {
         bench.pass(Duration::from_millis(1));
     }
     assert!(bench.placement.is_replicated());
+}
+
+const HOME: &[(&str, &str)] = &[("site", "home")];
+
+/// Store 1 leads the voters 1 to 3 of five stores. A rule wants the leaders of a range on the stores `home`.
+fn with_home(range: KeyRange, home: &[u64]) -> Bench {
+    let mut bench = hosted(strict(), 5, &[1, 2, 3]);
+    home.iter().for_each(|store| bench.add_store(*store, HOME));
+    let at_home = LabelConstraint { key: "site".to_owned(), op: LabelOp::In, values: vec!["home".to_owned()] };
+    let rule =
+        Rule { id: "home".to_owned(), range, replicas: 3, constraints: Vec::new(), leader_constraints: vec![at_home] };
+    bench.placement.set_rules(Rules::new(vec![rule]).unwrap());
+    bench.hear_stores();
+    bench
+}
+
+/// The transfers until the system region rests, and its leader's store then.
+fn settled(bench: &mut Bench) -> (usize, u64) {
+    (settle(bench), bench.region_mut(SYSTEM).leader.store_id.0)
+}
+
+#[test]
+fn only_a_rule_without_borders_moves_the_coordinator() {
+    assert_eq!(settled(&mut with_home(KeyRange::all(), &[3])), (1, 3));
+    assert_eq!(settled(&mut with_home(KeyRange::new("", "m"), &[3])), (0, 1));
+    assert_eq!(settled(&mut with_home(KeyRange::all(), &[1, 3])), (0, 1));
+}
+
+#[test]
+fn one_voter_moves_to_a_store_that_may_lead_and_stays_there() {
+    let mut bench = with_home(KeyRange::all(), &[4, 5]);
+    assert_eq!(settled(&mut bench), (1, 4));
+    assert_eq!(bench.members(SYSTEM), ["1", "3", "4"]);
+    (6..=8).for_each(|store| bench.add_store(store, OWN));
+    bench.hear_stores();
+    assert_eq!(settled(&mut bench), (0, 4));
+    assert_eq!(bench.members(SYSTEM), ["4", "6", "7"]);
+}
+
+#[test]
+fn the_coordinator_returns_when_clients_use_its_restarted_store_again() {
+    let mut bench = with_home(KeyRange::all(), &[3]);
+    bench.stores.get_mut(&StoreId(3)).unwrap().since_restart = Some(Duration::ZERO);
+    succeed(&mut bench);
+    bench.pass(LEAST_LEADERSHIP);
+    assert_eq!(settled(&mut bench), (0, 1));
+    assert_eq!(bench.placement.misplaced_coordinator(bench.now), Some((StoreId(1), true)));
+    bench.stores.get_mut(&StoreId(3)).unwrap().since_restart = Some(2 * RETURN_DELAY);
+    (0..4).for_each(|_| bench.hear_stores());
+    assert_eq!(settled(&mut bench), (1, 3));
+    assert_eq!(bench.placement.misplaced_coordinator(bench.now), None);
+}
+
+#[test]
+fn an_eviction_and_a_drain_go_before_the_coordinators_rule() {
+    let mut bench = with_home(KeyRange::all(), &[1]);
+    bench.placement.set_evicted([StoreId(1)].into());
+    assert_eq!(settled(&mut bench), (1, 2));
+    assert_eq!(bench.placement.misplaced_coordinator(bench.now), Some((StoreId(2), true)));
+    bench.placement.set_evicted([].into());
+    assert_eq!(settled(&mut bench), (1, 1));
+
+    bench.leave(1, HOME);
+    assert_eq!(settled(&mut bench), (1, 2));
+    assert_eq!(bench.placement.misplaced_coordinator(bench.now), Some((StoreId(2), false)));
+}
+
+#[test]
+fn people_cannot_transfer_the_coordinator_against_its_rule() {
+    let mut bench = with_home(KeyRange::all(), &[1, 2]);
+    bench.hear(SYSTEM);
+    let refusal = bench.admin_request(SYSTEM, &AdminRequest::TransferLeader { to: StoreId(3) }).unwrap_err();
+    assert!(refusal.to_string().contains("change its leader constraints"), "{refusal}");
+    bench.admin_request(SYSTEM, &AdminRequest::TransferLeader { to: StoreId(2) }).unwrap();
+    assert_eq!(settled(&mut bench), (1, 2));
+}
+
+#[test]
+fn questions_for_timestamps_are_load_of_the_coordinators_store() {
+    let mut bench = hosted(strict(), 3, &[1, 2, 3]);
+    bench.hear(SYSTEM);
+    let mut loads_after = |questions: u32| {
+        (0..questions).for_each(|_| bench.placement.count_question());
+        bench.pass(Duration::from_secs(10));
+        bench.placement.tick(bench.now, &mut || None, &mut Vec::new());
+        [1, 2].map(|store| bench.placement.scores(StoreId(store)).load as u64)
+    };
+    assert_eq!([0, 30_000, 0].map(&mut loads_after), [[0, 0], [3000, 0], [2000, 0]]);
+    assert_eq!([0; 9].map(&mut loads_after)[8], [0, 0]);
 }

@@ -27,7 +27,7 @@ pub(super) enum Question {
 
 impl Question {
     pub(super) fn is_for_timestamps(&self) -> bool {
-        matches!(self, Self::Request(Request::Timestamps { .. }))
+        matches!(self, Self::Request(Request::Timestamps { .. } | Request::OwnTimestamps { .. }))
     }
 
     pub(super) fn refuse(self, error: CoordinatorError) {

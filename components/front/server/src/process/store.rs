@@ -364,6 +364,7 @@ async fn start(
             txn: config.txn.clone(),
             history_bytes: config.etcd.history_bytes,
             judge: judge.clone(),
+            bridge: services.bridge.clone(),
         }
         .attach(&handle, &pd, config.gc)
     });

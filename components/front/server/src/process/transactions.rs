@@ -16,6 +16,8 @@ use observe::metrics::txn::{LeaseMetrics, TxnMetrics};
 use runtime::clock::Clock;
 use services::access::Judge;
 use services::kv::{Transactions, TxnDependencies, links_of_transactions};
+use services::pd::StoreOracle;
+use services::pd::bridge::Bridge;
 use slog::{Logger, info, warn};
 use store::StoreHandle;
 use tokio::time::sleep;
@@ -45,6 +47,7 @@ pub(super) struct Attachment<'a> {
     pub(super) txn: TxnConfig,
     pub(super) history_bytes: u64,
     pub(super) judge: Judge,
+    pub(super) bridge: Bridge,
 }
 
 impl Attachment<'_> {
@@ -60,7 +63,7 @@ impl Attachment<'_> {
         let dependencies = TxnDependencies {
             executor: executor.clone(),
             links: links_of_transactions(GrpcLinks::multiplexed(pd.clone(), self.clock).of_store(store.ident().store)),
-            oracle: Arc::new(pd.clone()),
+            oracle: Arc::new(StoreOracle::new(self.bridge, pd.clone())),
             metrics: TxnMetrics::new(self.registry, store.ident().store),
             lock_bounds: self.lock_bounds,
             config: self.txn,

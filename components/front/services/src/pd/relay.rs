@@ -90,12 +90,14 @@ impl Relay {
     /// Waits while this server leads and its coordinator does not serve yet.
     pub(crate) async fn wait_for_own<'a>(&self, serves: &(dyn Fn() -> BoxFuture<'a, bool> + Sync)) {
         let deadline = Instant::now() + LEADER_TIMEOUT;
-        while self.hosted.leader().is_some_and(|leader| self.is_own(&leader))
-            && !serves().await
-            && Instant::now() < deadline
-        {
+        while self.leads() && !serves().await && Instant::now() < deadline {
             sleep(PAUSE).await;
         }
+    }
+
+    /// Whether this server leads, as far as it knows.
+    pub(super) fn leads(&self) -> bool {
+        self.hosted.leader().is_some_and(|leader| self.is_own(&leader))
     }
 
     fn is_own(&self, leader: &Leader) -> bool {

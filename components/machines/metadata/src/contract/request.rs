@@ -81,6 +81,13 @@ pub enum Request {
         /// Told the largest.
         reply: Reply<Timestamp>,
     },
+    /// The same for the store that hosts the coordinator. Such a question needs no message, and is no load (B13).
+    OwnTimestamps {
+        /// How many.
+        count: u32,
+        /// Told the largest.
+        reply: Reply<Timestamp>,
+    },
     /// Give the safe points. Like timestamps, they come only from a coordinator that serves (T17).
     SafePoints {
         /// Told them.
@@ -466,7 +473,7 @@ impl Request {
     /// Answers the request with an error.
     pub fn refuse(self, error: CoordinatorError) -> Answer {
         match self {
-            Self::Timestamps { reply, .. } => reply.answer(Err(error)),
+            Self::Timestamps { reply, .. } | Self::OwnTimestamps { reply, .. } => reply.answer(Err(error)),
             Self::SafePoints { reply } => reply.answer(Err(error)),
             Self::StoreHeartbeat { reply, .. } => reply.answer(Err(error)),
             Self::RegionHeartbeat { reply, .. } => reply.answer(Err(error)),

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use types::StoreId;
+
 use super::{Kind, Problem, agree, capital, count, name};
 use crate::balance::{Balance, SchedulerNow, StoreBalance};
 use crate::poll::{PendingFinding, Poll};
@@ -31,6 +33,14 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
             count(balance.unfit_regions, "region")
         );
         problems.push(Problem::new(Kind::RuleUnmet, text));
+    }
+    if let Some(misplaced) = balance.misplaced_coordinator.filter(|misplaced| !misplaced.will_move) {
+        let text = format!(
+            "The coordinator stays on store {}, against the leader constraints that `raftyard ctl rule show` names: no \
+             store with these labels can take it. Start or add such a store, or change the rule.",
+            misplaced.store_id
+        );
+        problems.push(Problem::of_store(Kind::RuleUnmet, StoreId(misplaced.store_id), text));
     }
     for finding in &poll.lasting {
         if let PendingFinding::Eviction(store, leaders) = *finding {
@@ -70,6 +80,12 @@ pub(super) fn notices(balance: &Balance) -> Vec<String> {
         notices.push(format!(
             "{} {was} slow a while ago, and {gets} no leaders yet.",
             capital(&name("store", &recovering))
+        ));
+    }
+    if let Some(misplaced) = balance.misplaced_coordinator.filter(|misplaced| misplaced.will_move) {
+        notices.push(format!(
+            "The coordinator is on store {}, against its rule. It moves when a store with the rule's labels may lead.",
+            misplaced.store_id
         ));
     }
     notices

@@ -569,6 +569,13 @@ fn an_unmet_rule_and_a_long_wait_for_reports_are_problems() {
 }
 
 #[test]
+fn a_coordinator_against_its_rule_is_a_problem_only_if_it_cannot_move() {
+    let poll = |will_move| balanced(json!({ "misplaced_coordinator": { "store_id": 2, "will_move": will_move } }));
+    assert_eq!((kinds(&poll(false)), super::notices(&poll(false)).len()), (vec![Kind::RuleUnmet], 0));
+    assert_eq!((kinds(&poll(true)), super::notices(&poll(true)).len()), (vec![], 1));
+}
+
+#[test]
 fn evictions_and_pauses_are_shown_and_healthy() {
     let overview = lasting(&balanced(json!({
         "schedulers": [

@@ -188,6 +188,9 @@ fn transfer_leader(
         bar if bar <= context.leader_bar(region, region.leader.store_id) => None,
         Some(LeaderBar::Evicted) => Some("its leaders are evicted: end the eviction first"),
         Some(LeaderBar::Damaged) => Some(Unfit::Damaged.why()),
+        Some(LeaderBar::Rule) if region.is_system() => {
+            Some("the rule for all keys wants the coordinator at other labels: change its leader constraints first")
+        }
         Some(LeaderBar::Rule) => Some(Unfit::Rule.why()),
         Some(LeaderBar::Slow | LeaderBar::Recovering) => {
             Some("it is slow, or was so lately: wait, or pause the scheduler slow")

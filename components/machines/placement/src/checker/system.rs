@@ -6,15 +6,18 @@ use crate::operator::Priority;
 use crate::plan::candidates::{Context, Unfit};
 use crate::table::{RegionReport, StoreState};
 
-/// Looks at a system region that has as many voters as it should have. Each move raises the number of voters on the
-/// coordinator's own stores, or else the isolation, so the moves end.
+/// Looks at a system region that has as many voters as it should have. Each move brings the first voter that may lead
+/// by the rule (B13), or else one more on the coordinator's own stores, or else a better isolation. So the moves end.
 pub(super) fn check(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_>) -> Verdict {
     for peer in context.worst_system_voters(region) {
         let Some(from) = context.cluster.store(peer.store_id) else { continue };
         let others = context.other_stores(region, from.id);
         let suitability = |store: &StoreState| {
-            let (is_own, isolation) = context.suitability(store, &others);
-            (is_own, context.config.enable_location_replacement.then_some(isolation))
+            let mut suitability = context.suitability(region, store, &others);
+            if !context.config.enable_location_replacement {
+                suitability.isolation = 0;
+            }
+            suitability
         };
         let is_better = |to: &StoreState| if suitability(to) > suitability(from) { Ok(()) } else { Err(Unfit::Rule) };
         if let Ok(to) = context.best_store(region, &others, is_better) {

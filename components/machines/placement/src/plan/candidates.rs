@@ -189,8 +189,8 @@ impl<'a> Context<'a> {
         check: impl Fn(&StoreState) -> Result<(), Unfit>,
     ) -> Result<&'a StoreState, Unfit> {
         let labels = &self.config.location_labels;
-        let rule = self.rule(region);
-        let lacks_leader = rule.filter(|rule| !others.iter().any(|other| rule.fits_leader(other)));
+        let fits_leader = self.fits_leader(region);
+        let lacks_leader = !others.iter().any(|other| fits_leader(other));
         let allows_add = self.controller.add_limit(self.config, self.now, region.bytes());
         let mut best = None;
         let mut nearest = Unfit::Absent;
@@ -220,7 +220,7 @@ impl<'a> Context<'a> {
                     continue;
                 }
                 let rank = (
-                    lacks_leader.is_some_and(|rule| !rule.fits_leader(store)),
+                    lacks_leader && !fits_leader(store),
                     region.is_system() && !store.is_for_coordinator(),
                     Reverse(isolation),
                     self.policy.store_bar(self.now, store.id).is_some(),
@@ -254,7 +254,8 @@ impl<'a> Context<'a> {
 
     /// Why a store should not lead a region.
     pub(crate) fn leader_bar(&self, region: &RegionReport, store: StoreId) -> Option<LeaderBar> {
-        self.policy.leader_bar(self.now, self.rule(region), self.cluster.store(store)?)
+        let breaks_rule = !self.fits_leader(region)(self.cluster.store(store)?);
+        self.policy.store_bar(self.now, store).or(breaks_rule.then_some(LeaderBar::Rule))
     }
 
     pub(crate) fn is_full(&self, store: StoreId) -> bool {

@@ -13,6 +13,15 @@ impl<'a> Context<'a> {
         self.policy.rules.of(&region.descriptor.range).filter(|_| !region.is_system())
     }
 
+    /// Tells the stores whose labels let them lead a region. A rule without borders binds the system region too (B13).
+    pub(crate) fn fits_leader(&self, region: &RegionReport) -> impl Fn(&StoreState) -> bool + use<'a> {
+        let is_system = region.is_system();
+        let rule = if is_system { self.policy.rules.of(&KeyRange::all()) } else { self.rule(region) };
+        move |store| {
+            rule.is_none_or(|rule| if is_system { rule.fits_coordinator(store) } else { rule.fits_leader(store) })
+        }
+    }
+
     /// How many voters a region with these keys should have.
     pub(crate) fn replicas(&self, range: &KeyRange) -> usize {
         if range.is_system() {

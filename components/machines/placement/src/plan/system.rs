@@ -13,6 +13,15 @@ use crate::table::{RegionReport, StoreState};
 /// A voter of the system region is replaced when it has been silent for longer.
 pub(crate) const SYSTEM_DOWN_TIME: Duration = Duration::from_secs(60);
 
+/// How well a store suits the system region. The first field counts most.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Suitability {
+    /// Whether some voter may then lead by the rule (B13).
+    has_leader: bool,
+    is_own: bool,
+    pub(crate) isolation: u64,
+}
+
 impl Context<'_> {
     /// How many voters the system region should have.
     pub(crate) fn system_voters(&self) -> usize {
@@ -40,8 +49,13 @@ impl Context<'_> {
 
     /// How well a store suits the system region, beside the voters on `others`. Only labels count, so all coordinators
     /// agree.
-    pub(crate) fn suitability(&self, store: &StoreState, others: &[&StoreState]) -> (bool, u64) {
-        (store.is_for_coordinator(), isolation(&self.config.location_labels, store, others.iter().copied()))
+    pub(crate) fn suitability(&self, region: &RegionReport, store: &StoreState, others: &[&StoreState]) -> Suitability {
+        let fits_leader = self.fits_leader(region);
+        Suitability {
+            has_leader: fits_leader(store) || others.iter().any(|other| fits_leader(other)),
+            is_own: store.is_for_coordinator(),
+            isolation: isolation(&self.config.location_labels, store, others.iter().copied()),
+        }
     }
 
     /// The system region's voters by the cost of their leaving. The leader is the last among equals: otherwise each
@@ -50,7 +64,7 @@ impl Context<'_> {
         let mut voters: Vec<Peer> = region.voters().collect();
         voters.sort_by_cached_key(|peer| {
             let others = self.other_stores(region, peer.store_id);
-            let suitability = self.cluster.store(peer.store_id).map(|store| self.suitability(store, &others));
+            let suitability = self.cluster.store(peer.store_id).map(|store| self.suitability(region, store, &others));
             (suitability, peer.id == region.leader.id, peer.store_id)
         });
         voters

@@ -79,10 +79,4 @@ impl Policy {
     pub(crate) fn is_overloaded(&self, now: Instant, store: StoreId) -> bool {
         self.slow.slowness(now, store) == Slowness::Overloaded && !self.paused.contains(&Scheduler::Slow)
     }
-
-    /// Why a store should not lead a region under this rule.
-    pub(crate) fn leader_bar(&self, now: Instant, rule: Option<&Rule>, store: &StoreState) -> Option<LeaderBar> {
-        let breaks_rule = rule.is_some_and(|rule| !rule.fits_leader(store));
-        self.store_bar(now, store.id).or(breaks_rule.then_some(LeaderBar::Rule))
-    }
 }

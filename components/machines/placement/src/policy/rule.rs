@@ -72,7 +72,12 @@ impl Rule {
 
     /// Whether the leader may stay on a store.
     pub(crate) fn fits_leader(&self, store: &StoreState) -> bool {
-        self.fits(store) && self.leader_constraints.iter().all(|constraint| constraint.holds_for(store))
+        self.fits(store) && self.fits_coordinator(store)
+    }
+
+    /// Whether a store passes the leader's own constraints. The coordinator has no keys, so no others bind it (B13).
+    pub(crate) fn fits_coordinator(&self, store: &StoreState) -> bool {
+        self.leader_constraints.iter().all(|constraint| constraint.holds_for(store))
     }
 
     /// Whether a store may get a new replica. An exclusive store gets one only if the constraints name its exclusive

@@ -10,7 +10,8 @@ use crate::table::{StoreCounts, StoreState};
 /// A store's scores, with the operators under way counted as finished.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Scores {
-    /// The requests to its hot regions in a second, with the weights of [`Rates`](crate::Rates).
+    /// The requests to its hot regions in a second, with the weights of [`Rates`](crate::Rates), and the questions
+    /// for timestamps that it answers.
     pub load: f64,
     /// The share of its disk that its replicas take, with 16 MiB more for each replica.
     pub fill: f64,

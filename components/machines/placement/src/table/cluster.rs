@@ -4,6 +4,7 @@ use types::{RegionId, StoreId};
 
 use super::info::RegionInfo;
 use super::location::Location;
+use super::questions::Questions;
 use super::region_set::RegionSet;
 use super::regions::RegionTable;
 use super::report::RegionReport;
@@ -22,11 +23,18 @@ pub struct ClusterState {
     /// The same indexes, ordered by id.
     by_id: Vec<usize>,
     table: RegionTable,
+    pub(crate) questions: Questions,
 }
 
 impl ClusterState {
     pub(crate) fn new(table: RegionTable) -> Self {
-        Self { stores: Vec::new(), index: StoreMap::default(), by_id: Vec::new(), table }
+        Self {
+            stores: Vec::new(),
+            index: StoreMap::default(),
+            by_id: Vec::new(),
+            table,
+            questions: Questions::default(),
+        }
     }
 
     /// A store that was not removed.
@@ -111,7 +119,13 @@ impl ClusterState {
 
     /// What a store holds.
     pub fn counts(&self, store: StoreId) -> StoreCounts {
-        StoreCounts { load: self.table.hot_regions().load(store), ..self.table.by_store().counts(store) }
+        let load = self.table.hot_regions().load(store) + self.oracle_load(store);
+        StoreCounts { load, ..self.table.by_store().counts(store) }
+    }
+
+    /// The part of a store's load that comes from the timestamps of a hosted coordinator (B13).
+    pub fn oracle_load(&self, store: StoreId) -> u64 {
+        if self.system().is_some_and(|system| system.leader.store_id == store) { self.questions.load() } else { 0 }
     }
 
     pub(crate) fn table_mut(&mut self) -> &mut RegionTable {

@@ -20,6 +20,7 @@ mod hot;
 mod info;
 mod location;
 mod merges;
+mod questions;
 mod rates;
 mod records;
 mod region_set;

@@ -6,7 +6,7 @@ use axum::Json;
 use axum::extract::rejection::{JsonRejection, PathRejection};
 use axum::extract::{Path, State};
 use metadata::{Change, Pause, StoreView, View};
-use overview::balance::{Balance, SchedulerNow, Scores, StoreBalance};
+use overview::balance::{Balance, MisplacedCoordinator, SchedulerNow, Scores, StoreBalance};
 use placement::{Scheduler, SchedulerState};
 use serde::Deserialize;
 use serde_json::json;
@@ -26,11 +26,13 @@ pub(super) async fn show(State(bridge): State<Bridge>) -> Answer {
 fn balance(view: &View<'_>) -> Balance {
     let placement = view.placement();
     let waits = |scheduler| placement.scheduler(view.now(), scheduler).state == SchedulerState::Unprepared;
+    let misplaced = |(store, will_move): (StoreId, bool)| MisplacedCoordinator { store_id: store.0, will_move };
     Balance {
         schedulers: Scheduler::ALL.into_iter().map(|each| scheduler(view, each)).collect(),
         stores: view.stores(true).map(|each| store(view, &each)).collect(),
         rules: rules::all(view),
         unfit_regions: placement.unplaced_with_rule(),
+        misplaced_coordinator: placement.misplaced_coordinator(view.now()).map(misplaced),
         // Schedulers wait for reports only at the beginning of a leadership.
         waiting_seconds: Scheduler::ALL.into_iter().any(waits).then(|| view.led_for().as_secs()),
     }

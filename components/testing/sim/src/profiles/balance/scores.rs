@@ -193,6 +193,11 @@ impl<'a> Scores<'a> {
         scores
     }
 
+    /// Adds the load that each store has beside its regions (B13).
+    pub(super) fn add_loads(&mut self, load: impl Fn(StoreId) -> u64) {
+        self.stores.iter_mut().for_each(|(id, store)| store.sums[Measure::Load as usize] += load(*id) as f64);
+    }
+
     /// Counts a region on these stores and with this leader, in place of its report (B4).
     pub(super) fn relocate(&mut self, region: &Region, stores: impl Iterator<Item = StoreId>, leader: StoreId) {
         self.count(region, region.report.stores(), region.report.leader.store_id, -1.0);

@@ -75,6 +75,7 @@ impl Swings {
         let stores =
             stores.map(|store| (store.id, self.standing(placement, now, store), store.load.unwrap_or_default()));
         let mut scores = Scores::new(placement.config(), placement.rules().iter().collect(), stores, regions.values());
+        scores.add_loads(|store| cluster.oracle_load(store));
         let mut operators: Vec<&Operator> = placement.operators().collect();
         operators.sort_by_key(|operator| operator.id());
         for operator in operators {

@@ -1,0 +1,68 @@
+//! The timestamp oracle (TSO) of a store. It calls a coordinator in the same process without gRPC (B13).
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use client::PdClient;
+use layer::Reply;
+use metadata::Request;
+use observe::metrics::coordinator::CoordinatorRequest;
+use txn::Oracle;
+use types::{SafePoints, Timestamp};
+
+use super::bridge::Bridge;
+use super::relay::Relay;
+
+/// Takes timestamps from the store's own coordinator while that one leads. All else goes by the store's client.
+pub struct StoreOracle {
+    bridge: Bridge,
+    pd: PdClient,
+}
+
+impl StoreOracle {
+    /// The bridge and the client belong to one store.
+    pub fn new(bridge: Bridge, pd: PdClient) -> Self {
+        Self { bridge, pd }
+    }
+}
+
+impl Oracle for StoreOracle {
+    fn timestamps(&self, count: u32) -> Reply<Timestamp> {
+        // Only a hint: the coordinator confirms its leadership for each question (C5).
+        if !self.bridge.relay().is_some_and(Relay::leads) {
+            return Oracle::timestamps(&self.pd, count);
+        }
+        let bridge = self.bridge.clone();
+        let pd = self.pd.clone();
+        Box::pin(async move {
+            let measure = bridge.measure(CoordinatorRequest::Timestamp);
+            let answer = bridge.ask(|reply| Request::OwnTimestamps { count, reply }).await;
+            drop(measure);
+            match answer {
+                Ok(last) => Ok(last),
+                // The client waits for a leader that does not serve yet, and finds a successor.
+                Err(_) => Oracle::timestamps(&pd, count).await,
+            }
+        })
+    }
+
+    fn safe_points(&self) -> Reply<SafePoints> {
+        Oracle::safe_points(&self.pd)
+    }
+
+    fn advance(&self, to: SafePoints) -> Reply<SafePoints> {
+        Oracle::advance(&self.pd, to)
+    }
+
+    fn advance_history(&self, to: Timestamp) -> Reply<()> {
+        Oracle::advance_history(&self.pd, to)
+    }
+
+    fn barrier(&self, name: Bytes, at: Timestamp, ttl: Duration) -> Reply<()> {
+        Oracle::barrier(&self.pd, name, at, ttl)
+    }
+
+    fn birth(&self) -> Reply<Timestamp> {
+        Oracle::birth(&self.pd)
+    }
+}
