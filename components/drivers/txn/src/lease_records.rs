@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::xxh3_128;
 pub const MIN_LEASE_TTL: Duration = Duration::from_secs(1);
 /// The longest time to live of a lease: about 285 years, as in etcd.
 pub const MAX_LEASE_TTL: Duration = Duration::from_secs(9_000_000_000);
-/// The most leases below one prefix. Each reaper keeps all of them in its memory.
+/// The most leases below one prefix. A reaper with a seat keeps all of them in its memory.
 pub const MAX_LEASES: usize = 1_000_000;
 /// The most leases of `put_for` that a process remembers.
 const MAX_SHARED_LEASES: usize = 256;
@@ -41,15 +41,17 @@ impl fmt::Display for LeaseId {
 #[doc(hidden)]
 pub struct Records {
     prefix: Bytes,
-    /// How many leases a reaper counts: that of this process, or a server's.
+    /// How many leases the reapers count. This process has it from its own reaper, or from a server.
     pub counted: AtomicUsize,
+    /// At this count, grants are refused. Tests lower it.
+    pub limit: AtomicUsize,
     /// The committed leases of `put_for`, the newest first.
     shared: Mutex<VecDeque<SharedLease>>,
 }
 
 impl Records {
     pub fn new(prefix: Bytes) -> Self {
-        Self { prefix, counted: AtomicUsize::new(0), shared: Mutex::default() }
+        Self { prefix, counted: AtomicUsize::new(0), limit: MAX_LEASES.into(), shared: Mutex::default() }
     }
 
     pub fn prefix(&self) -> &Bytes {

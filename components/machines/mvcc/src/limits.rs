@@ -116,7 +116,7 @@ pub(crate) fn check(request: &Request) -> Result<(), String> {
                 .into_iter()
                 .try_for_each(|bound| check_key(bound.strip_suffix(&[0]).unwrap_or(bound)))
         }
-        Request::News(_) | Request::Poll(_) | Request::Command(_) | Request::Renewal(_) => Ok(()),
+        Request::News(_) | Request::Poll(_) | Request::Command(_) | Request::Renewal(_) | Request::Seat(_) => Ok(()),
         Request::Group(group) => {
             check_size("commands in a group", group.commands.len(), MAX_GROUP_COMMANDS, "send fewer")
         }

@@ -131,6 +131,8 @@ messages! {
     27 Renewal(txn::RenewalRequest) -> txn::RenewalResponse;
     /// Ends the older tickets of leases, and reads the leases of keys (X17).
     28 Seal(txn::SealRequest) -> txn::SealResponse;
+    /// Asks whether a reaper is to count the leases (X20).
+    29 Seat(txn::SeatRequest) -> txn::SeatResponse;
 }
 
 impl Request {
@@ -169,7 +171,13 @@ impl Request {
             Self::Group(it) => ("group", it.commands.first().and_then(of_command)),
             Self::Retire(it) => ("retire", start(&it.ranges)),
             Self::Seal(it) => ("seal", it.keys.first()),
-            Self::Gc(_) | Self::Detect(_) | Self::Waits(_) | Self::News(_) | Self::Poll(_) | Self::Renewal(_) => {
+            Self::Gc(_)
+            | Self::Detect(_)
+            | Self::Waits(_)
+            | Self::News(_)
+            | Self::Poll(_)
+            | Self::Renewal(_)
+            | Self::Seat(_) => {
                 return None;
             }
         })

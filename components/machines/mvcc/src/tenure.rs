@@ -14,6 +14,7 @@ use crate::gaps::{GapBounds, Gaps};
 use crate::graph::Graph;
 use crate::lock_table::LockTable;
 use crate::range_locks::RangeLocks;
+use crate::reapers::Reapers;
 use crate::replica::Replica;
 use crate::state::Mvcc;
 use crate::tasks::LayerTask;
@@ -28,6 +29,7 @@ pub struct Memory {
     pub(crate) locks: LockTable,
     pub(crate) range_locks: RangeLocks,
     pub(crate) credits: Credits,
+    pub(crate) reapers: Reapers,
     pub(crate) waiters: Waiters,
     pub(crate) graph: Mutex<Graph>,
     pub(crate) gaps: Arc<Gaps>,

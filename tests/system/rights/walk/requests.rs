@@ -85,6 +85,8 @@ pub const TRANSACTIONAL: &[Kind] = &[
     of_layer("Seal", 28),
     of_layer("Retire", 26),
     of_layer("Renewal", 27),
+    of_layer("Turn", 27),
+    of_layer("Seat", 29),
 ];
 
 /// These wait for each lock in their range.
@@ -336,8 +338,13 @@ fn of_our_clients(name: &str, draw: &mut Draw) -> Vec<u8> {
             encoded!(layer::GroupRequest { commands })
         }
         "Retire" => encoded!(layer::RetireRequest { start_ts: now, ranges: ranges(draw, Model::reads) }),
-        "Renewal" => encoded!(layer::RenewalRequest { key: draw.key(Model::writes), ttl_ms: 1000 }),
-        "Gc" | "Detect" | "Seal" | "Waits" => {
+        "Renewal" => encoded!(layer::RenewalRequest { key: draw.key(Model::writes), ttl_ms: 1000, reaper: 0 }),
+        "Turn" => {
+            let key = draw.key(Model::writes);
+            draw.note(Some(false));
+            encoded!(layer::RenewalRequest { key, ttl_ms: 1000, reaper: 1 })
+        }
+        "Gc" | "Detect" | "Seal" | "Seat" | "Waits" => {
             draw.note(Some(name == "Waits"));
             Vec::new()
         }

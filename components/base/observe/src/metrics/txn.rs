@@ -142,6 +142,8 @@ metric_set! {
             durations("txn_key_lease_lateness_seconds", "From the end of a key lease's time to its revoke by this store.");
         pub lag: IntGauge =
             gauge("txn_key_lease_lag_seconds", "How far the expiry of key leases is behind. While it rises, leased keys stay.");
+        pub seat: IntGauge =
+            gauge("txn_key_lease_seat", "1 at the store that revokes expired key leases first, 2 or 3 at its deputies, else 0.");
     }
 }
 

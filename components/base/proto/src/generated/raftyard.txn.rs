@@ -600,6 +600,9 @@ pub struct RenewalRequest {
     pub key: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "2")]
     pub ttl_ms: u64,
+    /// If the lease has no time left, this reaper asks for the turn to revoke it (X21). 0 asks for no turn.
+    #[prost(uint64, tag = "3")]
+    pub reaper: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RenewalResponse {
@@ -609,6 +612,37 @@ pub struct RenewalResponse {
     /// The leader knows all renewals on credit of this last time (X13).
     #[prost(uint64, tag = "2")]
     pub known_ms: u64,
+    /// Another reaper has the turn for so long (X21).
+    #[prost(uint64, tag = "3")]
+    pub taken_ms: u64,
+}
+/// Asks whether a reaper is one of the few that count the leases of a prefix (X20).
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SeatRequest {
+    /// The plain start of the prefix's countdowns.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// A random number that names the reaper.
+    #[prost(uint64, tag = "2")]
+    pub reaper: u64,
+    /// Whether the reaper's store leads the region of the key.
+    #[prost(bool, tag = "3")]
+    pub is_at_leader: bool,
+    /// For how long the reaper has had a seat, also in earlier tenures.
+    #[prost(uint64, tag = "4")]
+    pub counted_ms: u64,
+    /// How many leases there are, as far as the reaper knows.
+    #[prost(uint64, tag = "5")]
+    pub leases: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SeatResponse {
+    /// From 1 on, or 0 for no seat.
+    #[prost(uint32, tag = "1")]
+    pub seat: u32,
+    /// The largest number of leases that a holder has named.
+    #[prost(uint64, tag = "2")]
+    pub leases: u64,
 }
 #[cfg(feature = "services")]
 pub mod layers_client {

@@ -12,7 +12,7 @@ use crate::lease_records::{Countdown, LeaseId};
 const MAX_GAP: Duration = Duration::from_secs(2);
 /// After so many outages in a row, the clock has stood still for more than ten seconds.
 const MAX_LATE_MARKS: usize = 5;
-/// The pause before a lease is due again, when its record has not changed.
+/// The shortest pause before a lease is due again, when its record has not changed.
 const REPEAT: Duration = Duration::from_millis(250);
 
 /// The leases, on a clock that runs only while the cluster serves. A `Duration` here is a reading of that clock.
@@ -83,6 +83,11 @@ impl Counts {
 
     pub fn has(&self, id: LeaseId) -> bool {
         self.leases.contains_key(&id)
+    }
+
+    /// Whether the watch has given all records of its snapshot.
+    pub fn is_complete(&self) -> bool {
+        self.mark.0 > Timestamp::ZERO
     }
 
     /// When the last rising mark came.
@@ -174,10 +179,11 @@ impl Counts {
         }
     }
 
-    /// The work on a lease is over. If it has succeeded, the watch soon gives the new record.
-    pub fn repeat(&mut self, id: LeaseId, now: Instant) {
+    /// The work on a lease is over. If it has succeeded, the watch soon gives the new record. The pause does not move
+    /// the lease's end, so it counts as lateness.
+    pub fn repeat(&mut self, id: LeaseId, pause: Duration, now: Instant) {
         self.working.remove(&id);
-        let earliest = self.clock(now).unwrap_or(self.served) + REPEAT;
+        let earliest = self.clock(now).unwrap_or(self.served) + pause.max(REPEAT);
         if let Some(count) = self.leases.get_mut(&id) {
             count.due = count.due.max(earliest);
             self.queue.insert((count.due, id));
@@ -214,7 +220,7 @@ mod tests {
         assert!(counts.take_due(now, Duration::ZERO).is_some());
         counts.see(ID, Some(ended), now);
         assert_eq!(counts.take_due(now, Duration::ZERO), None);
-        counts.repeat(ID, now);
+        counts.repeat(ID, Duration::ZERO, now);
         assert_eq!(counts.next_in(now, Duration::ZERO), Some(REPEAT));
     }
 
@@ -237,7 +243,7 @@ mod tests {
         let now = Instant::ORIGIN + SECOND;
         assert!(counts.take_due(now, Duration::ZERO).is_some());
         counts.see(ID, Some(Countdown::full(SECOND, Timestamp(2))), now);
-        counts.repeat(ID, now);
+        counts.repeat(ID, Duration::ZERO, now);
         assert_eq!(counts.next_in(now, Duration::ZERO), Some(SECOND));
     }
 }

@@ -5,18 +5,20 @@
 //! die at any step. Clocks decide only *when* a lease ends. No guarantee of a lock depends on them.
 //!
 //! Reading order: `lease_records` and `transaction::leased` of this crate; `registry`, `tickets`, `revoke`, `sweep`,
-//! `lease`; `counts`, `reaper`; `keeper`, `queue`, `lock`, `election`.
+//! `lease`; `counts`, `seat`, `pace`, `reaper`; `keeper`, `queue`, `lock`, `election`.
 
 mod counts;
 mod election;
 mod keeper;
 mod lease;
 mod lock;
+mod pace;
 mod procedure;
 mod queue;
 mod reaper;
 mod registry;
 mod revoke;
+mod seat;
 mod sweep;
 mod tickets;
 

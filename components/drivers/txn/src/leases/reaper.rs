@@ -1,4 +1,5 @@
-//! The task that ends expired leases (X10). Each store runs one, and they need not know of each other.
+//! The task that ends expired leases (X10). Each store runs one. Three of them count (X20), and one at a time revokes a
+//! lease (X21). Nothing but the cost depends on those two rules.
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -9,27 +10,29 @@ use std::time::Duration;
 use futures::channel::oneshot;
 use futures::future::{Either, FutureExt, join, select};
 use futures::stream::{self, FuturesUnordered, StreamExt};
-use layer::{Target, unless};
-use mvcc::key;
+use layer::unless;
+use mvcc::REAPER_SILENCE;
 use observe::LeaseMetrics;
 use parking_lot::Mutex;
 use slog::{Logger, info, warn};
-use types::{Instant, planted};
+use types::{Instant, RequestError, planted};
 
 use super::counts::{Counts, Due};
+use super::pace::Pace;
 use super::registry::{Leases, foreign, options};
+use super::seat::{ASKING_PERIOD, Seat};
 use crate::error::Error;
-use crate::lease_records::{Countdown, MAX_LEASES, id_in};
+use crate::lease_records::{Countdown, LeaseId, id_in};
 use crate::transaction::Transaction;
 use crate::watch::{Batch, Start, WatchError, WatchOptions};
 
-/// The most revokes and checkpoints of a reaper at a time.
-const MAX_WRITES: usize = 32;
-/// The most leases that it works on while they turn out to live. Each is only a question, and many share a frame (X13).
+/// The most leases that a reaper works on while they turn out to live. Each is only a question, and many share a frame
+/// (X13).
 const MAX_QUESTIONS: usize = 512;
-/// The reaper at the leader of the records acts at once. The other reapers wait for this time, so that they seldom
-/// conflict with it.
-const FOLLOWER_DELAY: Duration = Duration::from_secs(1);
+/// The reaper in the first seat acts at once. The others wait for this time, so they seldom have anything to do.
+const DEPUTY_DELAY: Duration = Duration::from_secs(1);
+/// After a failed revoke, a reaper lets its turn run out, and another reaper go first. That one may reach the keys.
+const PAUSE_AFTER_FAILURE: Duration = REAPER_SILENCE.saturating_add(DEPUTY_DELAY.saturating_mul(2));
 /// A reaper that is further behind is a problem of health.
 const MAX_LAG: Duration = Duration::from_secs(10);
 /// The longest pause of the task.
@@ -52,24 +55,23 @@ impl Reaper {
 impl Leases {
     /// Starts a task on the client's host that revokes each lease after its time.
     pub fn start_reaper(&self, metrics: LeaseMetrics, logger: &Logger) -> Reaper {
-        self.start_reaper_within(MAX_LEASES, metrics, logger)
-    }
-
-    pub(crate) fn start_reaper_within(&self, limit: usize, metrics: LeaseMetrics, logger: &Logger) -> Reaper {
         let (running, dropped) = oneshot::channel();
         let trouble = Arc::default();
         let host = self.client.host();
         let counts = Counts::new(host.now());
+        let seat = Arc::new(Seat::new(self));
         let sweep = {
             let (leases, metrics, logger) = (self.clone(), metrics.clone(), logger.clone());
-            async move { leases.sweep(|| leases.leads(), &metrics, &logger).await }
+            let seat = Arc::clone(&seat);
+            async move { leases.sweep(|| seat.is_first(), &metrics, &logger).await }
         };
         let report = Report { metrics, logger: logger.clone(), trouble: Arc::clone(&trouble) };
         let task = Task {
             leases: self.clone(),
+            seat,
             counts,
             report,
-            limit,
+            limit: self.records.limit.load(Ordering::Relaxed),
             has_uncounted: false,
             has_warned: false,
             lacks_countdowns: false,
@@ -82,25 +84,43 @@ impl Leases {
         Reaper { trouble, _running: Arc::new(running) }
     }
 
-    /// Whether this store leads the first region of the records.
-    async fn leads(&self) -> bool {
-        let host = self.client.host();
-        let target = Target::at(key::encode(&self.records.all_countdowns().start), host.now() + TICK / 4);
-        let Ok(region) = host.locate(&target).await else { return false };
-        host.led(&region.range.start, 1).first().is_some_and(|led| led.region.id == region.id)
-    }
-
-    /// Asks the leader for the renewals that a lease's record does not show.
-    async fn ask(self, due: Due) -> Result<Reaped, Error> {
-        let unwritten = self.unwritten(due.id, due.ttl).await?;
+    /// Asks the leader for the renewals that a lease's record does not show, and for the turn.
+    async fn ask(self, due: Due, reaper: u64) -> Reaped {
+        let unwritten = match self.unwritten(due.id, due.ttl, Some(reaper)).await {
+            Ok(unwritten) => unwritten,
+            Err(error) => return Reaped::Failed { error, pause: Duration::ZERO },
+        };
         // The leader's clock runs on in an outage, in which the owner cannot renew (X13).
         let in_doubt = unwritten.unknown.max(due.ttl.saturating_sub(due.calm));
         let left = unwritten.left.max(in_doubt.min(due.left));
-        Ok(if left.is_zero() || planted!("reaper-ignores-arrival") { Reaped::MayEnd(due) } else { Reaped::Lives(left) })
+        if !left.is_zero() && !planted!("reaper-ignores-arrival") {
+            return Reaped::Lives(left);
+        }
+        if unwritten.taken.is_zero() { Reaped::MayEnd(due) } else { Reaped::Taken(unwritten.taken) }
+    }
+
+    /// Runs [`reap`](Self::reap), and keeps the turn meanwhile.
+    async fn reap_in_turn(self, due: Due, reaper: u64) -> Reaped {
+        let renewals = async {
+            loop {
+                self.client.host().sleep(ASKING_PERIOD).await;
+                // A checkpoint needs no turn. And the revoke goes on without it: X10 decides between two revokes.
+                if due.may_end {
+                    let _ = self.unwritten(due.id, due.ttl, Some(reaper)).await;
+                }
+            }
+        };
+        let result = unless(renewals, self.reap(due)).await.expect("the renewals never end");
+        result.unwrap_or_else(|error| {
+            // A full disk refuses all reapers alike, and the revoke should follow soon after its end.
+            let is_disk_full = matches!(error, Error::Request(RequestError::DiskFull { .. }));
+            Reaped::Failed { error, pause: if is_disk_full { Duration::ZERO } else { PAUSE_AFTER_FAILURE } }
+        })
     }
 
     /// Revokes a lease or writes its checkpoint, unless it was renewed.
-    async fn reap(self, due: Due) -> Result<Reaped, Error> {
+    async fn reap(&self, due: Due) -> Result<Reaped, Error> {
+        let began = self.client.host().now();
         let was_in_time = AtomicBool::new(false);
         // The moment is taken after the read. A read that has waited through an outage must not end the lease (X11).
         // One read in time is enough: a slow revoke must reach the run that ends the lease alone.
@@ -110,16 +130,16 @@ impl Leases {
             found.is_some_and(is_same) && was_in_time.load(Ordering::Relaxed)
         };
         if due.may_end {
-            return Ok(self.revoke_if(due.id, &is_counted).await?.map_or(Reaped::Nothing, |_| Reaped::Revoked));
+            let revoked = self.revoke_if(due.id, &is_counted).await?;
+            return Ok(revoked.map_or(Reaped::Nothing, |_| Reaped::Revoked(self.client.host().now().since(began))));
         }
-        let leases = &self;
         let checkpoint = |txn: Transaction| async move {
-            let found = leases.countdown(&txn, due.id).await?;
+            let found = self.countdown(&txn, due.id).await?;
             // Another reaper may have written this checkpoint.
             let is_old = |found: &Countdown| found.left > due.left + found.checkpoint_period() / 2;
             if let Some(found) = found.filter(|found| is_old(found) && is_counted(Some(found))) {
                 let counted = Countdown { left: due.left, written: txn.start().await?, ..found };
-                txn.put(leases.records.countdown(due.id), counted.encode());
+                txn.put(self.records.countdown(due.id), counted.encode());
             }
             Ok(Reaped::Nothing)
         };
@@ -132,13 +152,21 @@ enum Reaped {
     Nothing,
     /// The leader allows the revoke.
     MayEnd(Due),
-    Revoked,
+    /// The revoke has taken so long.
+    Revoked(Duration),
     /// For so long, although its record is older.
     Lives(Duration),
+    /// Another reaper has the turn for so long.
+    Taken(Duration),
+    Failed {
+        error: Error,
+        pause: Duration,
+    },
 }
 
 struct Task {
     leases: Leases,
+    seat: Arc<Seat>,
     counts: Counts,
     report: Report,
     /// Clients grant no lease beyond this number. They learn the count late, so the reaper takes a tenth more (J14).
@@ -157,46 +185,69 @@ struct Task {
 
 impl Task {
     async fn run(mut self) {
+        let seat = Arc::clone(&self.seat);
         loop {
-            if let Err(error) = self.follow().await {
+            seat.ask().await;
+            if seat.is_held()
+                && let Some(Err(error)) = unless(seat.keep(), self.follow()).await
+            {
                 self.watch_error = Some(error.to_string());
             }
+            if !seat.is_held() {
+                self.forget();
+            }
             self.publish();
-            self.leases.client.host().sleep(TICK).await;
+            self.leases.client.host().sleep(ASKING_PERIOD).await;
         }
     }
 
-    /// Counts and revokes until the watch ends.
+    /// Without a watch, a count would miss the outages. So each watch counts from the beginning (X11).
+    fn forget(&mut self) {
+        self.counts = Counts::new(self.leases.client.host().now());
+        self.lacks_countdowns = false;
+        self.has_uncounted = false;
+    }
+
+    /// Counts and revokes until the watch ends, or the seat is lost.
     async fn follow(&mut self) -> Result<(), WatchError> {
         let leases = self.leases.clone();
         let host = leases.client.host();
+        let reaper = self.seat.reaper;
         let range = leases.records.all_countdowns();
         let mut watch = leases.client.watch(leases.cluster, range, Start::Snapshot, WatchOptions::default()).await?;
-        self.counts = Counts::new(host.now());
-        self.lacks_countdowns = false;
-        self.has_uncounted = false;
-        let mut delay = FOLLOWER_DELAY;
+        self.forget();
         let mut questions = FuturesUnordered::new();
         let mut waiting = VecDeque::new();
         let mut writes = FuturesUnordered::new();
-        let mut most_jobs = MAX_WRITES;
+        let mut most_questions = 0;
+        let mut pace = Pace::default();
         loop {
             self.publish();
-            let mut room = most_jobs.saturating_sub(questions.len() + waiting.len() + writes.len());
+            let jobs = questions.len() + waiting.len() + writes.len();
+            let is_held = self.seat.is_held();
+            // The running jobs end first. A revoke that is dropped leaves locks, which stop the holders' watches.
+            if !is_held && jobs == 0 {
+                return Ok(());
+            }
+            let delay = if self.seat.is_first() { Duration::ZERO } else { DEPUTY_DELAY };
+            if jobs == 0 && self.counts.next_in(host.now(), delay) != Some(Duration::ZERO) {
+                pace = Pace::default();
+            }
+            let mut room = if is_held { pace.limit().max(most_questions).saturating_sub(jobs) } else { 0 };
             while room > 0
                 && let Some(due) = self.counts.take_due(host.now(), delay)
             {
                 room -= 1;
                 if due.may_end {
-                    questions.push(leases.clone().ask(due).map(move |result| (due.id, result)));
+                    questions.push(leases.clone().ask(due, reaper).map(move |reaped| (due.id, reaped)));
                 } else {
                     waiting.push_back(due);
                 }
             }
-            while writes.len() < MAX_WRITES
+            while writes.len() < pace.limit()
                 && let Some(due) = waiting.pop_front()
             {
-                writes.push(leases.clone().reap(due).map(move |result| (due.id, result)));
+                writes.push(leases.clone().reap_in_turn(due, reaper).map(move |reaped| (due.id, reaped)));
             }
             let next = self.counts.next_in(host.now(), delay).filter(|_| room > 0);
             let event = {
@@ -211,21 +262,16 @@ impl Task {
             };
             match event {
                 Either::Left(None) => {}
-                Either::Left(Some((id, result))) => {
-                    match result {
-                        Ok(Reaped::Revoked) => self.report.expired(self.counts.overdue(id, host.now())),
-                        Ok(Reaped::Lives(left)) => self.counts.extend(id, left, host.now()),
-                        Ok(Reaped::MayEnd(due)) => {
-                            waiting.push_back(due);
-                            continue;
-                        }
-                        Ok(Reaped::Nothing) | Err(_) => {}
+                Either::Left(Some((_, Reaped::MayEnd(due)))) => waiting.push_back(due),
+                Either::Left(Some((id, reaped))) => {
+                    most_questions = match reaped {
+                        Reaped::Lives(_) => MAX_QUESTIONS.min(most_questions.max(pace.limit()) + 1),
+                        _ => most_questions - most_questions / 16,
+                    };
+                    if let Reaped::Revoked(time) = reaped {
+                        pace.note(time);
                     }
-                    let lives = matches!(result, Ok(Reaped::Lives(_)));
-                    most_jobs =
-                        if lives { most_jobs + 1 } else { most_jobs - most_jobs / 16 }.clamp(MAX_WRITES, MAX_QUESTIONS);
-                    self.last_error = result.err();
-                    self.counts.repeat(id, host.now());
+                    self.conclude(id, reaped, host.now());
                 }
                 Either::Right(None) => return Ok(()),
                 Either::Right(Some(batch)) => {
@@ -233,11 +279,32 @@ impl Task {
                     if self.has_uncounted && self.counts.len() < self.limit {
                         return Ok(());
                     }
-                    let leads = self.counts.len() > 0 && leases.leads().await;
-                    delay = if leads { Duration::ZERO } else { FOLLOWER_DELAY };
                 }
             }
         }
+    }
+
+    /// The work on a lease is over.
+    fn conclude(&mut self, id: LeaseId, reaped: Reaped, now: Instant) {
+        let mut pause = Duration::ZERO;
+        let mut last_error = None;
+        match reaped {
+            Reaped::Revoked(_) => {
+                self.report.expired(self.counts.overdue(id, now));
+                // Under load the watch needs some time to show the delete.
+                pause = REAPER_SILENCE;
+            }
+            Reaped::Lives(left) => self.counts.extend(id, left, now),
+            Reaped::Taken(rest) => {
+                pause = rest;
+                // The other reaper may fail for the same cause, which health should go on naming.
+                last_error = self.last_error.take();
+            }
+            Reaped::Failed { error, pause: wanted } => (last_error, pause) = (Some(error), wanted),
+            Reaped::Nothing | Reaped::MayEnd(_) => {}
+        }
+        self.last_error = last_error;
+        self.counts.repeat(id, pause, now);
     }
 
     fn take(&mut self, batch: Batch, now: Instant) {
@@ -272,8 +339,11 @@ impl Task {
         let silence = now.since(self.counts.heard_at());
         let first = self.counts.first();
         let overdue = first.and_then(|id| self.counts.overdue(id, now)).unwrap_or_default();
-        self.leases.records.counted.store(self.counts.len(), Ordering::Relaxed);
-        self.report.metrics.leases.set(self.counts.len() as i64);
+        let leases = if self.counts.is_complete() { self.counts.len() } else { self.seat.leases() };
+        self.leases.records.counted.store(leases, Ordering::Relaxed);
+        self.seat.set_stuck(silence > MAX_LAG);
+        self.report.metrics.leases.set(leases as i64);
+        self.report.metrics.seat.set(self.seat.number().into());
         self.report.metrics.lag.set(overdue.max(silence.saturating_sub(TICK)).as_secs() as i64);
         self.report.trouble(if silence > MAX_LAG {
             let cause = self.watch_error.as_deref().unwrap_or("the region of the records does not answer");
@@ -290,7 +360,11 @@ impl Task {
             Some(format!("the watch of the leases advances so seldom that their expiry is stuck: {cause}"))
         } else {
             first.filter(|_| overdue > MAX_LAG).map(|id| {
-                let many = || "more leases expire than the cluster can revoke; let keys share a lease".to_owned();
+                let many = || {
+                    "more leases expire than the cluster can revoke, or another store's revoke fails: see the other \
+                     problems, or let keys share a lease"
+                        .to_owned()
+                };
                 let cause = self.last_error.as_ref().map_or_else(many, Error::to_string);
                 format!("lease {id} should have ended {} s ago: {cause}", overdue.as_secs())
             })

@@ -45,6 +45,8 @@ pub(super) struct Unwritten {
     pub(super) left: Duration,
     /// By one that an earlier leader may have answered on credit (X13).
     pub(super) unknown: Duration,
+    /// For how long another reaper has the turn to revoke the lease (X21).
+    pub(super) taken: Duration,
 }
 
 impl Leases {
@@ -102,11 +104,12 @@ impl Leases {
         Ok(ttl)
     }
 
-    /// Asks the leader for the renewals that a lease's record does not show. A leader of release 0.3 knows none.
-    pub(super) async fn unwritten(&self, id: LeaseId, ttl: Duration) -> Result<Unwritten, Error> {
+    /// Asks the leader for the renewals that a lease's record does not show. A leader of release 0.3 knows none. A
+    /// reaper names itself, and so asks for the turn.
+    pub(super) async fn unwritten(&self, id: LeaseId, ttl: Duration, reaper: Option<u64>) -> Result<Unwritten, Error> {
         let key = self.records.countdown(id);
-        let request = RenewalRequest { key: key.clone(), ttl_ms: ttl.as_millis() as u64 };
-        let RenewalResponse { left_ms, known_ms } = match self.client.cluster().call(&key, request).await {
+        let request = RenewalRequest { key: key.clone(), ttl_ms: ttl.as_millis() as u64, reaper: reaper.unwrap_or(0) };
+        let RenewalResponse { left_ms, known_ms, taken_ms } = match self.client.cluster().call(&key, request).await {
             Err(error) if error.is_unknown_request() => RenewalResponse::default(),
             result => result?,
         };
@@ -114,6 +117,7 @@ impl Leases {
         Ok(Unwritten {
             left: Duration::from_millis(left_ms),
             unknown: ttl.saturating_sub(Duration::from_millis(known_ms)),
+            taken: Duration::from_millis(taken_ms),
         })
     }
 
@@ -136,7 +140,7 @@ impl Leases {
         let has_credit = countdown.left > countdown.ttl;
         // A checkpoint hides whether its renewal had a credit.
         if has_credit || self.has_credit && countdown.written != countdown.renewal {
-            let unwritten = self.unwritten(id, countdown.ttl).await?;
+            let unwritten = self.unwritten(id, countdown.ttl, None).await?;
             if has_credit || !unwritten.left.is_zero() {
                 let heard = if unwritten.left.is_zero() { unwritten.unknown } else { unwritten.left };
                 left = heard.clamp(left.saturating_sub(mvcc::CREDIT), left);

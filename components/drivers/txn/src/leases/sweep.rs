@@ -36,19 +36,14 @@ impl Leases {
     }
 
     /// Walks the lists again and again, while `is_mine` says yes. Two sweeps at a time only waste work.
-    pub(super) async fn sweep<F: Future<Output = bool>>(
-        &self,
-        is_mine: impl Fn() -> F,
-        metrics: &LeaseMetrics,
-        logger: &Logger,
-    ) {
+    pub(super) async fn sweep(&self, is_mine: impl Fn() -> bool, metrics: &LeaseMetrics, logger: &Logger) {
         let Some(period) = self.sweep_period else { return };
         let mut rest = None;
         let mut pause = period;
         loop {
             self.client.host().sleep(pause).await;
             pause = period;
-            if !is_mine().await {
+            if !is_mine() {
                 continue;
             }
             match self.sweep_page(rest.clone().unwrap_or_else(|| self.records.all_listed()), period).await {

@@ -76,7 +76,8 @@ fn a_reaper_reports_too_many_leases_and_counts_them_later() {
         world.run(leases.grant(5 * SECOND)).unwrap();
     }
     let metrics = LeaseMetrics::new(&Registry::new(), StoreId(1));
-    let reaper = leases.start_reaper_within(10, metrics, &observe::discard_logger());
+    leases.records().limit.store(10, Ordering::Relaxed);
+    let reaper = leases.start_reaper(metrics, &observe::discard_logger());
     world.pass(2 * SECOND);
     assert_eq!(leases.records().counted.load(Ordering::Relaxed), 11);
     assert!(reaper.trouble().unwrap().contains("more than 10 leases"));

@@ -475,7 +475,7 @@ fn renewals_on_credit_seldom_write_and_the_lease_ends_in_time() {
 }
 
 #[test]
-fn a_reaper_asks_for_many_leases_at_a_time_and_revokes_few() {
+fn a_reaper_asks_for_many_leases_at_a_time_and_revokes_fewer() {
     let (mut world, leases) = world();
     let leases = leases.with_credit();
     let _reaper = reaper(&world);
@@ -496,6 +496,6 @@ fn a_reaper_asks_for_many_leases_at_a_time_and_revokes_few() {
     }
     world.pass(5 * SECOND);
     let [questions, reads] = [0, 1].map(|kind| moments.lock().values().map(|counts| counts[kind]).max().unwrap());
-    assert!((200..=512).contains(&questions) && (1..=32).contains(&reads), "{questions} and {reads}");
+    assert!((200..=512).contains(&questions) && (128..=256).contains(&reads), "{questions} and {reads}");
     assert_eq!(world.data(), "");
 }

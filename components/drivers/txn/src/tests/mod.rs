@@ -20,6 +20,7 @@ mod parked;
 mod polled;
 mod range_locks;
 mod reads;
+mod reapers;
 mod scans;
 mod skip_locked;
 mod tables;

@@ -39,6 +39,8 @@ pub enum Fate {
     Refuse,
     TooLarge,
     Deny,
+    /// The store's release does not know the request.
+    Unknown,
     LoseAnswer,
     /// Only a caller that would wait for four seconds is served.
     Slow,
@@ -315,6 +317,7 @@ impl WorldState {
             Fate::Refuse => RequestError::ServerIsBusy { reason: "the region has no quorum" },
             Fate::TooLarge => RequestError::Invalid { reason: "the answer would be too large".to_owned() },
             Fate::Deny => denial(),
+            Fate::Unknown => layer::WireError::unknown_kind(None).into(),
             Fate::LoseAnswer => return serve(region, call.request, call.is_background).map(|_| Err(unknown)).boxed(),
             Fate::Delay => {
                 self.delayed.lock().push(call.request);

@@ -14,7 +14,7 @@ use super::Transaction;
 use super::buffer::{Tie, Write};
 use crate::error::Error;
 use crate::lease_records::{
-    Countdown, LeaseId, MAX_LEASE_TTL, MAX_LEASES, MIN_LEASE_TTL, Ownership, Records, Reserved, SharedLease,
+    Countdown, LeaseId, MAX_LEASE_TTL, MIN_LEASE_TTL, Ownership, Records, Reserved, SharedLease,
 };
 use crate::pending::{Pending, TxnOperation};
 
@@ -323,8 +323,9 @@ impl Drop for UnfinishedGuard<'_> {
 
 pub(crate) fn check_grant(records: &Records, ttl: Duration) -> Result<(), Error> {
     check_ttl(ttl, MIN_LEASE_TTL)?;
-    if records.counted.load(Ordering::Relaxed) >= MAX_LEASES {
-        return Err(Error::invalid(format!("there are {MAX_LEASES} leases: revoke some, or let keys share a lease")));
+    let limit = records.limit.load(Ordering::Relaxed);
+    if records.counted.load(Ordering::Relaxed) >= limit {
+        return Err(Error::invalid(format!("there are {limit} leases: revoke some, or let keys share a lease")));
     }
     Ok(())
 }

@@ -111,6 +111,7 @@ pub(super) fn declare(mvcc: &Mvcc, memory: &Memory, request: &Request, progress:
         | Request::Poll(_)
         | Request::RangeLock(_)
         | Request::Renewal(_)
+        | Request::Seat(_)
         | Request::Command(_)
         | Request::Group(_) => NOTHING,
     }

@@ -295,6 +295,7 @@ fn evaluate(context: Context<'_>, request: &Request, progress: &mut CommandProgr
         Request::Retire(request) => group::retire(context, request, progress)?.map(Answer::Retire),
         Request::Seal(request) => group::seal(context, request, progress)?.map(Answer::Seal),
         Request::Renewal(request) => Step::Answer(Answer::Renewal(group::last_renewal(context, request))),
+        Request::Seat(request) => Step::Answer(Answer::Seat(context.memory.reapers.seat(request, now))),
         Request::Command(_) => return Err(errors::abort("a command runs only in a group").into()),
         Request::News(_) | Request::Poll(_) => {
             return Err(errors::abort("this request is for a store: name no region").into());
@@ -347,6 +348,7 @@ fn refusal(request: &Request, error: Box<KeyError>) -> Result<Answer, RequestErr
         | Request::Retire(_)
         | Request::Seal(_)
         | Request::Renewal(_)
+        | Request::Seat(_)
         | Request::Changes(_) => {
             return Err(RequestError::Invalid { reason: error.abort });
         }

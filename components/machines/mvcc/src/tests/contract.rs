@@ -10,7 +10,7 @@ use crate::{Answer, Request, errors};
 fn each_tag_keeps_its_meaning() {
     let names = "Get BatchGet Scan Prewrite Commit BatchRollback Cleanup HeartBeat CheckTxnStatus CheckSecondaryLocks \
         ResolveLock ScanLock PessimisticLock PessimisticRollback DeleteRange Validate Gc Detect Waits Changes News \
-        Poll RangeLock Command Group Retire Renewal Seal";
+        Poll RangeLock Command Group Retire Renewal Seal Seat";
     for (tag, name) in (1..).zip(names.split(' ')) {
         let bytes = Bytes::from(vec![tag]);
         for decoded in [format!("{:?}", Request::decode(bytes.clone())), format!("{:?}", Answer::decode(bytes))] {

@@ -625,6 +625,15 @@ bugs! {
     a_credit_that_ignores_the_record: "credit-ignores-record", "X13", Calm in a_lease_is_revoked_under_a_credit,
         "A leader acknowledges the renewal of a revoked lease.",
         &[("scene", "must refuse")];
+    an_election_that_unseats_all: "election-unseats-all", "X20", Calm in a_leader_dies_with_its_reaper,
+        "A new tenure refuses the holders of the last one, so each count begins anew.",
+        &[("scene", "must not end so late")];
+    grants_without_a_count: "unseated-grants-unbounded", "X20", Calm in the_leases_reach_their_limit,
+        "A process without a seat does not learn the number of leases, and grants beyond the limit.",
+        &[("scene", "must refuse a grant")];
+    a_turn_that_never_ends: "turn-never-ends", "X21", Calm in a_reaper_dies_in_its_turn,
+        "A dead reaper keeps its turn, so nobody revokes the lease.",
+        &[("scene", "must not end so late")];
     a_group_that_shows_a_refused_write: "group-shows-refused", "N3", Calm in a_disk_refuses_a_command,
         "A command's answer shows a value that a full disk has refused.",
         &[("scene", "no refused write")];

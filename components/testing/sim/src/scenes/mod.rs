@@ -30,6 +30,7 @@ mod lost;
 mod oracle;
 mod polls;
 mod reads;
+mod reapers;
 mod rebuilds;
 mod recovery;
 mod repeats;
@@ -223,6 +224,12 @@ pub const SCENES: &[Scene] = &[
     scene!(key_leases::the_coordinator_is_away_for_a_credit),
     scene!(key_leases::a_credit_races_the_reaper),
     scene!(key_leases::a_lease_is_revoked_under_a_credit),
+    scene!(reapers::a_reaper_dies_in_its_turn on five),
+    scene!(reapers::a_leader_dies_with_its_reaper on five),
+    scene!(reapers::leaders_without_a_seat_take_over on five),
+    scene!(reapers::all_holders_lose_their_counts on five),
+    scene!(reapers::regions_sleep_under_reapers on five),
+    scene!(reapers::the_leases_reach_their_limit),
     scene!(groups::a_disk_refuses_a_command),
     scene!(groups::a_command_follows_a_read_in_the_future),
     scene!(groups::keys_are_written_around_a_group),

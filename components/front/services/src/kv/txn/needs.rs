@@ -105,7 +105,9 @@ pub(super) fn judge(access: &Access, request: &mut Request, is_from_tikv: bool) 
             access.judge(Need::Writer)?;
             read(access, retire.ranges.iter().map(keys_of))?;
         }
-        Request::Renewal(renewal) => write(access, [&renewal.key])?,
+        Request::Renewal(renewal) if renewal.reaper == 0 => write(access, [&renewal.key])?,
+        // A stranger's seat or turn would keep the reapers from their work (X20, X21).
+        Request::Renewal(_) | Request::Seat(_) => access.judge(Need::Root)?,
         Request::Gc(_) | Request::Detect(_) | Request::Group(_) | Request::Seal(_) => access.judge(Need::Root)?,
     }
     Ok(Way::Direct)

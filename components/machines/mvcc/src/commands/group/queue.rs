@@ -51,8 +51,12 @@ pub(in crate::commands) fn last_renewal(context: Context<'_>, request: &RenewalR
     let credits = &context.memory.credits;
     let arrived = context.mvcc.renewals().left(renewals::name(&request.key), ttl, now);
     let left = arrived.max(credits.left(&request.key, ttl, now));
+    let wants_turn = left.is_zero() && request.reaper != 0;
+    let taken = wants_turn.then(|| context.memory.reapers.take_turn(&request.key, request.reaper, now));
+    let millis = |time: Duration| time.as_nanos().div_ceil(1_000_000) as u64;
     RenewalResponse {
-        left_ms: left.as_nanos().div_ceil(1_000_000) as u64,
+        left_ms: millis(left),
         known_ms: credits.known(now).as_millis() as u64,
+        taken_ms: taken.map_or(0, millis),
     }
 }

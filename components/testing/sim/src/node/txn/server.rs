@@ -134,9 +134,13 @@ impl Server {
                     &logger,
                 )
             });
-            let has_reapers = port.shared.state.lock().has_reapers;
-            let metrics = || LeaseMetrics::new(&Registry::new(), life.cell.store);
-            self.reaper = has_reapers.then(|| key_leases(&client).start_reaper(metrics(), &logger));
+            let mut state = port.shared.state.lock();
+            if state.has_reapers && state.without_reaper != Some(life.cell.store) {
+                let metrics = LeaseMetrics::new(&Registry::new(), life.cell.store);
+                state.reapers.insert(life.cell.store, metrics.clone());
+                drop(state);
+                self.reaper = Some(key_leases(&client).start_reaper(metrics, &logger));
+            }
         }
     }
 

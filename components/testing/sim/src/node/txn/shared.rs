@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use futures::channel::oneshot;
-use observe::TxnMetrics;
 use observe::metrics::txn::LockMemory;
+use observe::{LeaseMetrics, TxnMetrics};
 use parking_lot::Mutex;
-use types::{ClusterKind, KeyRange, RegionId, RequestError};
+use types::{ClusterKind, KeyRange, RegionId, RequestError, StoreId};
 
 use super::kept::{HandoverFault, LockCounts};
 use super::message::{Envelope, TxnReply};
@@ -40,6 +40,10 @@ pub(crate) struct State {
     pub(crate) is_working: bool,
     /// Whether each store runs a reaper of key leases.
     pub(crate) has_reapers: bool,
+    /// A scene lets this store run none, like a server without the etcd port.
+    pub(crate) without_reaper: Option<StoreId>,
+    /// The metrics of each store's last reaper.
+    pub(crate) reapers: BTreeMap<StoreId, LeaseMetrics>,
     /// Jobs that are repeated until they succeed.
     pub(crate) required: VecDeque<Job>,
     /// The required jobs that have not succeeded yet, each with its last error.

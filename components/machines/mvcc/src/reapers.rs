@@ -1,0 +1,169 @@
+//! How a leader shares out the work of the reapers, the tasks that revoke expired leases. Three reapers have a *seat*,
+//! and count the leases (X20). One at a time has the *turn* to revoke a lease (X21).
+//!
+//! Both are advice. When a tenure ends or a bound is reached, more reapers work, and X10 keeps that safe.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use proto::txn::{SeatRequest, SeatResponse};
+use types::{Instant, planted};
+
+use crate::renewals::{Name, name};
+
+/// A reaper loses its seat or its turn when it has not asked for so long.
+pub const REAPER_SILENCE: Duration = Duration::from_secs(3);
+/// Two reapers may die, and the third one still knows how long each lease has left.
+const SEATS: usize = 3;
+/// The most prefixes with seats, and the most turns. Beyond that, each reaper gets what it asks for.
+const MAX_PREFIXES: usize = 1024;
+const MAX_TURNS: usize = 64 << 10;
+
+#[derive(Default)]
+pub(crate) struct Reapers(Mutex<Notes>);
+
+#[derive(Default)]
+struct Notes {
+    /// By the start of a prefix's countdowns, the first seat first.
+    seats: BTreeMap<Name, Vec<Holder>>,
+    /// By a lease's countdown: the reaper, and the end of its turn.
+    turns: BTreeMap<Name, (u64, Instant)>,
+    next_sweep: Instant,
+}
+
+struct Holder {
+    reaper: u64,
+    is_at_leader: bool,
+    leases: u64,
+    heard_at: Instant,
+    /// For how long it had counted at `heard_at`.
+    counted_for: Duration,
+}
+
+impl Holder {
+    fn is_silent(&self, now: Instant) -> bool {
+        now.since(self.heard_at) >= REAPER_SILENCE
+    }
+
+    fn seniority(&self, now: Instant) -> Duration {
+        self.counted_for + now.since(self.heard_at)
+    }
+}
+
+impl Notes {
+    fn sweep(&mut self, now: Instant) {
+        if now >= self.next_sweep {
+            self.next_sweep = now + REAPER_SILENCE;
+            self.seats.retain(|_, holders| !holders.iter().all(|holder| holder.is_silent(now)));
+            self.turns.retain(|_, (_, end)| now < *end);
+        }
+    }
+}
+
+impl Reapers {
+    /// The leader's own reaper has the first seat, because its revokes need the fewest messages. The other seats go to
+    /// those that have counted longest: a new holder begins each count anew (X11).
+    pub(crate) fn seat(&self, request: &SeatRequest, now: Instant) -> SeatResponse {
+        let SeatRequest { reaper, is_at_leader, leases, counted_ms, .. } = *request;
+        let mut notes = self.0.lock();
+        notes.sweep(now);
+        let prefix = name(&request.key);
+        let mut holders = notes.seats.remove(&prefix).unwrap_or_default();
+        holders.retain(|holder| !holder.is_silent(now));
+        // The first claim stays. Otherwise the delays of messages would swap two holders of about the same age.
+        let noted = holders.extract_if(.., |holder| holder.reaper == reaper).next().map(|holder| holder.seniority(now));
+        if !(planted!("election-unseats-all") && noted.is_none() && counted_ms > 0) {
+            let counted_for = noted.unwrap_or(Duration::from_millis(counted_ms));
+            holders.push(Holder { reaper, is_at_leader, leases, heard_at: now, counted_for });
+        }
+        holders.sort_by_key(|holder| Reverse((holder.is_at_leader, holder.seniority(now), holder.reaper)));
+        holders.truncate(SEATS);
+        let response = SeatResponse {
+            seat: holders.iter().position(|holder| holder.reaper == reaper).map_or(0, |at| at as u32 + 1),
+            leases: holders.iter().map(|holder| holder.leases).max().unwrap_or(0),
+        };
+        if notes.seats.len() < MAX_PREFIXES {
+            notes.seats.insert(prefix, holders);
+        }
+        response
+    }
+
+    /// Gives a reaper the turn for a lease, or renews it. If another reaper has the turn, returns the rest of it.
+    pub(crate) fn take_turn(&self, countdown: &[u8], reaper: u64, now: Instant) -> Duration {
+        let mut notes = self.0.lock();
+        notes.sweep(now);
+        let lease = name(countdown);
+        match notes.turns.get(&lease) {
+            Some((holder, end)) if *holder != reaper && now < *end => return end.since(now),
+            None if notes.turns.len() >= MAX_TURNS => {}
+            _ => {
+                let length = REAPER_SILENCE;
+                planted!("turn-never-ends", length = 1000 * length);
+                notes.turns.insert(lease, (reaper, now + length));
+            }
+        }
+        Duration::ZERO
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(millis: u64) -> Instant {
+        Instant::ORIGIN + Duration::from_millis(millis)
+    }
+
+    fn request(reaper: u64, counted_ms: u64) -> SeatRequest {
+        SeatRequest { key: "r/".into(), reaper, counted_ms, ..Default::default() }
+    }
+
+    #[test]
+    fn the_leaders_reaper_and_the_oldest_holders_have_the_seats() {
+        let reapers = Reapers::default();
+        let seat = |request, millis| reapers.seat(&request, at(millis)).seat;
+        // In a new tenure, newcomers ask before the holders of the last one.
+        assert_eq!([1, 2, 3, 4].map(|reaper| seat(request(reaper, 0), reaper)), [1, 2, 3, 0]);
+        assert_eq!([seat(request(5, 7000), 10), seat(request(6, 9000), 10), seat(request(7, 8000), 10)], [1, 1, 2]);
+        assert_eq!(seat(request(1, 1000), 1000), 0);
+        assert_eq!(seat(SeatRequest { is_at_leader: true, ..request(8, 0) }, 1000), 1);
+        assert_eq!([seat(request(5, 8000), 1010), seat(request(7, 99_000), 1010)], [0, 3]);
+        assert_eq!(seat(SeatRequest { key: "other/r/".into(), ..request(5, 0) }, 1010), 1);
+        // The reaper 6 is silent.
+        assert_eq!([seat(request(5, 0), 3009), seat(request(5, 0), 3010)], [0, 3]);
+    }
+
+    #[test]
+    fn the_answer_has_the_largest_count_of_a_holder() {
+        let reapers = Reapers::default();
+        let told = |reaper, leases| reapers.seat(&SeatRequest { leases, ..request(reaper, 0) }, at(reaper)).leases;
+        assert_eq!([told(1, 7), told(2, 9), told(3, 0), told(4, 99), told(2, 5)], [7, 9, 9, 9, 7]);
+    }
+
+    #[test]
+    fn a_turn_lasts_while_its_reaper_asks() {
+        let reapers = Reapers::default();
+        let wait = |lease: &[u8], reaper, millis| reapers.take_turn(lease, reaper, at(millis)).as_millis();
+        assert_eq!([wait(b"a", 1, 0), wait(b"a", 2, 1000), wait(b"b", 2, 1000)], [0, 2000, 0]);
+        assert_eq!([wait(b"a", 1, 2000), wait(b"a", 2, 4999), wait(b"a", 2, 5000)], [0, 1, 0]);
+        assert_eq!(wait(b"a", 1, 5000), 3000);
+    }
+
+    #[test]
+    fn beyond_the_bounds_nobody_waits_and_old_notes_go() {
+        let reapers = Reapers::default();
+        for number in 0..=MAX_TURNS {
+            reapers.take_turn(&number.to_be_bytes(), 1, at(0));
+        }
+        for number in 0..=MAX_PREFIXES {
+            reapers.seat(&SeatRequest { key: number.to_string().into(), ..request(1, 0) }, at(0));
+        }
+        assert_eq!(reapers.take_turn(&MAX_TURNS.to_be_bytes(), 2, at(0)), Duration::ZERO);
+        assert_eq!([1, 2].map(|reaper| reapers.seat(&request(reaper, 0), at(reaper)).seat), [1, 1]);
+        reapers.take_turn(b"a", 1, at(3000));
+        let notes = reapers.0.lock();
+        assert_eq!((notes.turns.len(), notes.seats.len()), (1, 0));
+    }
+}
