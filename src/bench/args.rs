@@ -4,6 +4,7 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, value_parser};
 use client::bench::{KEYS, Load};
 
+use super::regions::MAX_REGIONS;
 use crate::ctl::args::{DEFAULT_PD, SecurityArgs};
 
 const MAX_PREFIX_BYTES: usize = 256;
@@ -11,6 +12,7 @@ const MAX_PREFIX_BYTES: usize = 256;
 const NOTES: &str = "Examples:
   raftyard bench
   raftyard bench put get --clients 256 --seconds 30 --json
+  raftyard bench put --regions 12
   raftyard bench --etcd http://127.0.0.1:2479
 
 A run writes its keys below a new random prefix, and deletes them at the end, also after Ctrl-C. It slows the cluster's \
@@ -29,7 +31,8 @@ pub struct BenchArgs {
     /// Addresses of the cluster's servers, or of its separate coordinator.
     #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', env = "RAFTYARD_PD", default_values = DEFAULT_PD)]
     pub pd: Vec<String>,
-    /// Use etcd's protocol at these addresses, and ignore --pd: etcd ports of Raftyard, or members of an etcd.
+    /// Use etcd's protocol at these addresses: etcd ports of Raftyard, or members of an etcd. Then --pd only serves to
+    /// count and make regions.
     #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',')]
     pub etcd: Vec<String>,
     /// With --etcd: log in as this user. The password comes from standard input. TLS needs only --ca-path then.
@@ -44,6 +47,9 @@ pub struct BenchArgs {
     /// The number of keys. All are written before the first load.
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = value_parser!(u64).range(KEYS))]
     pub keys: u64,
+    /// Give the keys so many regions of their own, spread over the stores, and merge those away at the end. Needs root.
+    #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..=MAX_REGIONS))]
+    pub regions: Option<u64>,
     /// The size of each value. Values are random bytes.
     #[arg(long, value_name = "BYTES", default_value_t = 128, value_parser = value_parser!(u32).range(1..=65_536))]
     pub value_size: u32,
@@ -56,7 +62,7 @@ pub struct BenchArgs {
     /// Print JSON.
     #[arg(long)]
     pub json: bool,
-    /// Only delete the keys that the run with this id has left. Give the --prefix and --keys of that run.
+    /// Only delete the keys that the run with this id has left. Give the --prefix, --keys and --regions of that run.
     #[arg(long, value_name = "ID", value_parser = run_id)]
     pub clean: Option<u64>,
     #[command(flatten)]

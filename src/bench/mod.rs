@@ -1,24 +1,28 @@
 //! `raftyard bench`: connects, shows the progress, and prints the figures. [`client::bench`] sends the requests.
 
 mod args;
+mod regions;
 
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
+use client::admin::Borders;
 use client::bench::{Bench, EtcdClient, Load, Phase, Tally, Target};
 use client::database::{ConnectOptions, connect_with};
 use client::{ClientConfig, RawClient};
 use net::Security;
+use proto::etcdserverpb::RangeRequest;
 use serde_json::json;
 use types::{ClusterKind, ErrorCode};
 
 pub use self::args::BenchArgs;
+use self::regions::{Layout, Regions};
 use crate::commands::failure::Failure;
 use crate::commands::greeting::quoted;
 use crate::commands::process_args::environment;
 use crate::commands::signals::Signals;
 use crate::commands::tls::{Holder, TlsArgs};
-use crate::ctl::args::CtlCommand;
+use crate::ctl::args::{CtlCommand, DEFAULT_PD};
 use crate::ctl::output::{Output, left, printable, right, table};
 use crate::ctl::{self, CtlArgs, CtlError};
 use crate::progress;
@@ -38,7 +42,18 @@ pub fn run(args: &BenchArgs) -> Result<(), Failure> {
 }
 
 async fn run_async(args: &BenchArgs) -> Result<(), Failure> {
-    let target = if args.etcd.is_empty() { cluster(args).await? } else { etcd(args).await? };
+    let (target, regions) = if args.etcd.is_empty() {
+        cluster(args).await.map(|(target, regions)| (target, Ok(regions)))?
+    } else {
+        let client = etcd(args).await?;
+        let regions = behind_port(args, &client).await;
+        (Target::Etcd(client), regions)
+    };
+    let own_regions = match (args.regions, &regions) {
+        (None, _) => None,
+        (Some(count), Ok(regions)) => Some((count, regions)),
+        (Some(_), Err(cause)) => return Err(Failure::failed(format!("cannot make regions: {cause}"), FAILED)),
+    };
     let id = args.clean.unwrap_or_else(runtime::entropy_seed);
     let prefix = format!("{}run-{id:016x}/", args.prefix);
     let bench = Bench::new(target, prefix, args.keys, args.value_size as usize);
@@ -47,16 +62,26 @@ async fn run_async(args: &BenchArgs) -> Result<(), Failure> {
         let hint = format!("check {suspects}, and give a --prefix that you may read and write");
         Failure::failed(format!("cannot read below {}: {cause}; {hint}", bench.prefix), FAILED)
     })?;
+    let merge = async |remedy: &str| {
+        let Some((_, regions)) = own_regions else { return Ok(()) };
+        say("merging the regions …");
+        regions.merge(&bench).await.map_err(|cause| {
+            say(&format!("Empty regions of the run remain. The cluster merges them later by itself; or {remedy}"));
+            Failure::failed(format!("cannot merge the regions of the run: {cause}"), FAILED)
+        })
+    };
     if args.clean.is_some() {
+        let remedy = "repeat this command";
         if !has_keys {
             say(&format!("there are no keys below {}", bench.prefix));
-            return Ok(());
+            return merge(remedy).await;
         }
         if bench.has_further_keys().await.map_err(|cause| Failure::failed(cause, FAILED))? {
             let text = format!("the run had more than {} keys: give its --keys, or a larger number", args.keys);
             return Err(Failure::failed(text, FAILED));
         }
-        return clean(&bench, args.keys, "repeat this command").await;
+        clean(&bench, args.keys, remedy).await?;
+        return merge(remedy).await;
     }
 
     let signals = Signals::listen(&observe::discard_logger(), None).map_err(CtlError::from)?;
@@ -68,12 +93,22 @@ async fn run_async(args: &BenchArgs) -> Result<(), Failure> {
     say(&format!("If this run is killed, {remedy}"));
 
     // No return between here and `clean`.
-    let filled = follow("writing the keys", bench.fill(), Some(&signals)).await;
-    let measured = match filled.first_error {
-        Some(cause) => Err(Failure::failed(format!("cannot write the keys: {cause}"), FAILED)),
-        None => measure(args, &bench, &signals).await,
+    let measured = async {
+        if let Some((count, regions)) = own_regions {
+            say("spreading the regions …");
+            let spread = regions.spread(&bench, args.keys, count, || signals.received().is_some()).await;
+            spread.map_err(|cause| Failure::failed(format!("cannot make regions: {cause}"), FAILED))?;
+        }
+        match follow("writing the keys", bench.fill(), Some(&signals)).await.first_error {
+            Some(cause) => Err(Failure::failed(format!("cannot write the keys: {cause}"), FAILED)),
+            None => measure(args, &bench, &regions, &signals).await,
+        }
     };
-    let cleaned = clean(&bench, bench.written(), &remedy).await;
+    let measured = measured.await;
+    let cleaned = match clean(&bench, bench.written(), &remedy).await {
+        Ok(()) => merge(&remedy).await,
+        failed => failed,
+    };
     match (measured, cleaned) {
         (Err(first), Err(second)) => Err(first.and(second)),
         (Err(failure), Ok(())) => {
@@ -87,15 +122,22 @@ async fn run_async(args: &BenchArgs) -> Result<(), Failure> {
     }
 }
 
-async fn cluster(args: &BenchArgs) -> Result<Target, CtlError> {
+/// The cluster of `--pd`, with its kind and the flags of `ctl` that reach it.
+async fn connect(args: &BenchArgs) -> Result<(Regions, ClusterKind, CtlArgs), CtlError> {
     let security = args.security.open()?;
     let plain = CtlArgs::new(String::new(), CtlCommand::Health);
     let mut tool = CtlArgs { pd: args.pd.clone(), security: args.security.clone(), timeout: args.timeout, ..plain };
     let admin = ctl::choose_cluster(&mut tool, &security).await?;
+    let pd = ctl::data::connect(&tool, tool.timeout()).await?;
+    let kind = admin.kind().await?;
+    Ok((Regions { admin, pd, borders: Borders::of(kind), is_etcd: !args.etcd.is_empty() }, kind, tool))
+}
+
+async fn cluster(args: &BenchArgs) -> Result<(Target, Regions), CtlError> {
+    let (regions, kind, tool) = connect(args).await?;
     let timeout = tool.timeout();
-    let pd = ctl::data::connect(&tool, timeout).await?;
-    match admin.kind().await? {
-        ClusterKind::Open => Err(CtlError::Usage(ctl::kind::STILL_OPEN.to_owned())),
+    let target = match kind {
+        ClusterKind::Open => return Err(CtlError::Usage(ctl::kind::STILL_OPEN.to_owned())),
         ClusterKind::Raw => {
             // A repeated write would hide an attempt that can take effect after the keys are deleted.
             let config = ClientConfig {
@@ -105,17 +147,33 @@ async fn cluster(args: &BenchArgs) -> Result<Target, CtlError> {
                 batch_commands: true,
                 ..ClientConfig::default()
             };
-            Ok(Target::Raw(RawClient::new(pd, config)))
+            Target::Raw(RawClient::new(regions.pd.clone(), config))
         }
         ClusterKind::Layer(_) => {
             let name = Some("raftyard-bench".to_owned());
-            let options = ConnectOptions { security, timeout, name, ..ConnectOptions::default() };
-            Ok(Target::Txn(connect_with(&tool.pd, options).await?))
+            let options = ConnectOptions { security: args.security.open()?, timeout, name, ..Default::default() };
+            Target::Txn(connect_with(&tool.pd, options).await?)
         }
-    }
+    };
+    Ok((target, regions))
 }
 
-async fn etcd(args: &BenchArgs) -> Result<Target, Failure> {
+/// etcd's protocol knows no regions, so `--pd` must name the cluster of the ports. The error says why it does not.
+async fn behind_port(args: &BenchArgs, port: &EtcdClient) -> Result<Regions, String> {
+    // The ports may be those of an etcd, and the default addresses those of any cluster.
+    if args.regions.is_none() && args.pd == DEFAULT_PD {
+        return Err("for etcd ports of Raftyard, give --pd too".to_owned());
+    }
+    let (regions, ..) = connect(args).await.map_err(|error| error.to_string())?;
+    let request = RangeRequest { key: format!("{}run", args.prefix).into(), count_only: true, ..Default::default() };
+    let header = port.range(request).await.map_err(|status| status.message().to_owned())?.header;
+    if header.is_none_or(|header| header.cluster_id != regions.pd.cluster_id().0) {
+        return Err("--etcd and --pd name different clusters".to_owned());
+    }
+    Ok(regions)
+}
+
+async fn etcd(args: &BenchArgs) -> Result<EtcdClient, Failure> {
     let variables = TlsArgs::of_variables(&Vec::from_iter(environment()));
     let security = match args.security.flags.paths(&variables, Holder::Client) {
         [Some(ca), None, None] => Security::anonymous(ca).map_err(|error| CtlError::Usage(error.to_string()))?,
@@ -128,17 +186,27 @@ async fn etcd(args: &BenchArgs) -> Result<Target, Failure> {
         let login = client.log_in(user, &password).await;
         login.map_err(|status| Failure::failed(format!("cannot log in as {user}: {}", status.message()), FAILED))?;
     }
-    Ok(Target::Etcd(client))
+    Ok(client)
 }
 
-async fn measure(args: &BenchArgs, bench: &Bench, signals: &Signals) -> Result<(), Failure> {
+async fn measure(
+    args: &BenchArgs,
+    bench: &Bench,
+    regions: &Result<Regions, String>,
+    signals: &Signals,
+) -> Result<(), Failure> {
     let loads = if args.loads.is_empty() { Load::ALL.to_vec() } else { args.loads.clone() };
     let mut rows = Vec::new();
     for load in loads.into_iter().take_while(|_| signals.received().is_none()) {
         let phase = bench.load(load, args.clients, Duration::from_secs(args.seconds));
         rows.push((load.name, follow(load.name, phase, Some(signals)).await));
     }
-    show(args, bench, &rows)?;
+    // After the loads, because they may split a region.
+    let layout = match regions {
+        Ok(regions) => regions.layout(bench, args.keys).await,
+        Err(cause) => Err(cause.clone()),
+    };
+    show(args, bench, &rows, &layout)?;
     let errors: u64 = rows.iter().map(|(_, tally)| tally.errors).sum();
     match rows.iter().find_map(|(_, tally)| tally.first_error.as_ref()) {
         Some(cause) => Err(Failure::failed(format!("{errors} of the requests failed; the first: {cause}"), FAILED)),
@@ -187,7 +255,12 @@ async fn follow(name: &str, mut phase: Phase, signals: Option<&Signals>) -> Tall
     }
 }
 
-fn show(args: &BenchArgs, bench: &Bench, rows: &[(&str, Tally)]) -> Result<(), CtlError> {
+fn show(
+    args: &BenchArgs,
+    bench: &Bench,
+    rows: &[(&str, Tally)],
+    layout: &Result<Layout, String>,
+) -> Result<(), CtlError> {
     let loads = Vec::from_iter(rows.iter().map(|(name, tally)| {
         json!({
             "load": name, "seconds": tally.elapsed.as_secs_f64(), "requests": tally.requests,
@@ -198,7 +271,15 @@ fn show(args: &BenchArgs, bench: &Bench, rows: &[(&str, Tally)]) -> Result<(), C
     let answer = json!({
         "api": bench.target.name(), "prefix": &*bench.prefix, "clients": args.clients, "keys": args.keys,
         "value_bytes": args.value_size, "loads": loads,
+        "regions": layout.as_ref().ok().map(|layout| layout.regions),
+        "leading_stores": layout.as_ref().ok().map(|layout| layout.leaders),
     });
+    let lay = match layout {
+        Ok(Layout { regions: 1, .. }) => "The keys lay in 1 region.".to_owned(),
+        Ok(Layout { regions, leaders: 1 }) => format!("The keys lay in {regions} regions, led by 1 store."),
+        Ok(Layout { regions, leaders }) => format!("The keys lay in {regions} regions, led by {leaders} stores."),
+        Err(cause) => format!("The regions of the keys are not known: {}", printable(cause)),
+    };
     let cells = rows.iter().map(|(name, tally)| {
         let latency = |percent| tally.latency_ms(percent).map_or_else(|| "-".to_owned(), |ms| format!("{ms:.2} ms"));
         [
@@ -211,7 +292,8 @@ fn show(args: &BenchArgs, bench: &Bench, rows: &[(&str, Tally)]) -> Result<(), C
             right("errors", tally.errors),
         ]
     });
-    Output { json: args.json, ..Output::default() }.show(&answer, || table(cells, "no load has run"))
+    let text = || format!("{}\n{lay}", table(cells, "no load has run"));
+    Output { json: args.json, ..Output::default() }.show(&answer, text)
 }
 
 /// `eprintln!` would panic when the terminal is gone, and the keys would stay.

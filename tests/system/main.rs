@@ -5,6 +5,7 @@
 mod backups;
 mod balance;
 mod bank;
+mod bench;
 mod chaos;
 mod client_go;
 mod client_java;

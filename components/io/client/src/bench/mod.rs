@@ -158,7 +158,8 @@ impl Bench {
         if found as u64 == load.keys { Ok(()) } else { Err(format!("a read found {found} of {} keys", load.keys)) }
     }
 
-    fn key(&self, number: u64) -> Bytes {
+    /// The key with this number. Their order is that of the numbers.
+    pub fn key(&self, number: u64) -> Bytes {
         format!("{}{number:08}", self.prefix).into()
     }
 
