@@ -108,6 +108,23 @@ func TestTheCheckOfTheMutex(t *testing.T) {
 	}
 }
 
+func TestTheCheckOfLeases(t *testing.T) {
+	const key = leasedPrefix + "key"
+	first, second, plain := pair{"a", 10, 10, 1}, pair{"b", 10, 30, 2}, pair{freed, 10, 15, 2}
+	for _, test := range []struct {
+		name, text string
+		log        []event
+	}{
+		{"a good run", "", []event{{10, key, pair{}, first}, {20, key, first, pair{}}, {30, key, pair{}, second}}},
+		{"a late delete", "outlives", []event{{10, key, pair{}, first}, {21, key, first, pair{}}}},
+		{"a key that stays until another put", "outlives", []event{{10, key, pair{}, first}, {30, key, first, second}}},
+		{"a put after the revoke", "outlives", []event{{21, key, pair{}, first}}},
+		{"a freed key that goes", "without a lease", []event{{15, key, first, plain}, {20, key, plain, pair{}}}},
+	} {
+		verdict(t, test.name, checkLeases(map[string]int64{"a": 20}, test.log), test.text)
+	}
+}
+
 func TestTheCheckOfWatches(t *testing.T) {
 	log := goodRecord().log
 	for _, test := range []struct {

@@ -1,11 +1,12 @@
 // Command etcd uses a cluster through etcd's Go client while the Rust test disturbs the cluster. Then it judges the
-// history of the keys, the owners of a mutex, and the events of its watches. Status 0 means that every check held.
+// history of the keys, the owners of a mutex, the keys of leases, and the events of its watches. Status 0 means that
+// every check held.
 //
 // The checks share one record, the log: all events, as a new watch reads them when the faults are over. The log is not
 // trusted. The check of the history proves that the log has exactly the writes that the clients made and saw.
 //
-// Reading order: events.go; operations.go and history.go; mutex.go; watches.go. checks_test.go has bad runs that each
-// check refuses.
+// Reading order: events.go; operations.go and history.go; mutex.go; leases.go; watches.go. checks_test.go has bad runs
+// that each check refuses.
 package main
 
 import (
@@ -28,6 +29,7 @@ import (
 const (
 	writers    = 6
 	contenders = 3
+	renters    = 2
 	// deadline ends a run that hangs.
 	deadline = 280 * time.Second
 	// After this time a client gives a request up.
@@ -96,7 +98,7 @@ func run(ctx context.Context, endpoints []string, rng *rand.Rand, isShort bool) 
 		watching.Go(func() error { return watch.follow(ctx, servers, rng) })
 	}
 
-	history, mutex := &history{}, &mutex{}
+	history, mutex, tenants := &history{}, &mutex{}, &tenants{revoked: map[string]int64{}}
 	var workers []worker
 	for number := 0; number < writers; number++ {
 		workers = append(workers, history.worker(number, servers))
@@ -104,8 +106,14 @@ func run(ctx context.Context, endpoints []string, rng *rand.Rand, isShort bool) 
 	for number := 0; number < contenders; number++ {
 		workers = append(workers, mutex.worker(servers))
 	}
+	for number := 0; number < renters; number++ {
+		workers = append(workers, tenants.worker(servers))
+	}
 	watching.Go(func() error {
 		if err := load(ctx, workers, fork); err != nil {
+			return err
+		}
+		if err := tenants.end(ctx, servers.balanced()); err != nil {
 			return err
 		}
 		return history.end(ctx, servers.balanced())
@@ -125,12 +133,15 @@ func run(ctx context.Context, endpoints []string, rng *rand.Rand, isShort bool) 
 		}
 	}
 
-	fmt.Printf("%v\n%v\n", history, mutex)
+	fmt.Printf("%v\n%v\n%v\n", history, mutex, tenants)
 	if err := checkHistory(history.operations, log.events); err != nil {
 		return fmt.Errorf("the history: %w", err)
 	}
 	if err := checkMutex(mutex.holds, log.events); err != nil {
 		return fmt.Errorf("the mutex: %w", err)
+	}
+	if err := checkLeases(tenants.revoked, log.events); err != nil {
+		return fmt.Errorf("the leases: %w", err)
 	}
 	for _, watch := range watches {
 		fmt.Println(watch)

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 )
@@ -73,6 +75,10 @@ func openSession(ctx context.Context, client *clientv3.Client) (*concurrency.Ses
 // contend locks, adds one and unlocks. It tells whether all of that has succeeded.
 func (m *mutex) contend(ctx context.Context, session *concurrency.Session, rng *rand.Rand) bool {
 	client, door := session.Client(), concurrency.NewMutex(session, "lock")
+	// The client's mutex then finds its key, and takes it over.
+	if rng.Intn(2) == 0 && m.lockAtServer(ctx, session) != nil {
+		return false
+	}
 	if err := door.Lock(ctx); err != nil {
 		return false
 	}
@@ -111,6 +117,20 @@ func (m *mutex) contend(ctx context.Context, session *concurrency.Session, rng *
 	}
 	held.wrote = written.Header.Revision
 	return door.Unlock(ctx) == nil && !isStalled
+}
+
+// lockAtServer takes the mutex by the service Lock. The messages of that service come only with etcd's server, so two
+// others stand in: their first fields have the same numbers and types.
+func (m *mutex) lockAtServer(ctx context.Context, session *concurrency.Session) error {
+	request := &mvccpb.KeyValue{Key: []byte("lock"), CreateRevision: int64(session.Lease())}
+	var answer etcdserverpb.CompactionResponse
+	if err := session.Client().ActiveConnection().Invoke(ctx, "/v3lockpb.Lock/Lock", request, &answer); err != nil {
+		return err
+	}
+	m.lock.Lock()
+	defer m.lock.Unlock()
+	m.holds = append(m.holds, hold{key: "lock/" + leaseName(session.Lease()), acquired: answer.Header.Revision})
+	return nil
 }
 
 // checkMutex requires that each Lock and each write of an owner happened while the caller had the oldest key, that no

@@ -9,6 +9,7 @@ use std::process::Command;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use client::admin::AdminClient;
 use txn::{Client, Transaction};
 use types::seed::Rng;
 
@@ -20,6 +21,7 @@ use crate::client_go::program::Program;
 use crate::etcd::calls::{Endpoint, Wire};
 use crate::support::disks::{SlowDisks, mount_small};
 use crate::support::noise::noise;
+use crate::support::placement::Placement;
 use crate::support::process::{DIFFERS, Process};
 use crate::support::wait::until;
 use crate::support::watcher::Watcher;
@@ -46,6 +48,7 @@ enum Mild {
 
 /// What the faults act on.
 struct Machines {
+    stores: usize,
     network: Box<dyn Network>,
     syncs: SlowDisks,
     /// Empty without the right to mount.
@@ -56,11 +59,11 @@ impl Machines {
     fn set(&mut self, fault: Mild, is_on: bool) {
         match fault {
             Mild::BrokenLink(store) => {
-                let [one, other] = [store, (store + 1) % STORES].map(Party::Store);
+                let [one, other] = [store, (store + 1) % self.stores].map(Party::Store);
                 self.network.set_cut(one, other, is_on);
                 self.network.set_cut(other, one, is_on);
             }
-            Mild::SlowSyncs(by) => (0..STORES).for_each(|store| self.syncs.delay(store, by * is_on.into())),
+            Mild::SlowSyncs(by) => (0..self.stores).for_each(|store| self.syncs.delay(store, by * is_on.into())),
             Mild::HangingDisk(store) => self.syncs.delay(store, super::ROUND_BOUND * is_on.into()),
             Mild::FullDisk(store) if is_on => {
                 let free = rustix::fs::statvfs(&self.disks[store]).map(|disk| disk.f_bavail * disk.f_frsize).unwrap();
@@ -72,11 +75,13 @@ impl Machines {
     }
 }
 
-pub async fn round(program: &Program, seed: u64, network: Box<dyn Network>, can_mount: bool) {
+/// Each region has three replicas among the stores.
+pub async fn round(program: &Program, seed: u64, network: Box<dyn Network>, stores: usize, can_mount: bool) {
     let mut rng = Rng::new(seed);
     let directory = tempfile::tempdir().unwrap();
-    let mut machines = Machines { network, syncs: SlowDisks::new(), disks: Vec::new() };
-    let shape = ClusterShape { split_keys: BORDERS.map(String::from).to_vec(), ..ClusterShape::default() }
+    let mut machines = Machines { stores, network, syncs: SlowDisks::new(), disks: Vec::new() };
+    let split_keys = BORDERS.map(String::from).to_vec();
+    let shape = ClusterShape { split_keys, spare_stores: stores - STORES, ..ClusterShape::default() }
         .transactional()
         .hosted()
         .setting("SERVER__CORES", if seed.is_multiple_of(2) { 2 } else { 32 })
@@ -98,6 +103,10 @@ pub async fn round(program: &Program, seed: u64, network: Box<dyn Network>, can_
         process.flag("--etcd-addr", &inside).setting("ETCD__ADVERTISE_ADDR", &ports[store])
     };
     let mut cluster = Cluster::start_placed(shape, place).await;
+    if stores > STORES {
+        let placement = Placement::of(&cluster).await;
+        placement.spread_over(&placement.ids(&cluster.stores).await).await;
+    }
     let client = client::layer::transactions(cluster.pd().await);
     let [folder, key] = ["backup", "key"].map(|name| directory.path().join(name).display().to_string());
     fs::write(&key, "5a".repeat(32)).unwrap();
@@ -108,15 +117,16 @@ pub async fn round(program: &Program, seed: u64, network: Box<dyn Network>, can_
     watcher.catch_up(&client).await;
     let connected = Connected::open(&cluster).await;
 
-    let [linked, hanging, full] = [(); 3].map(|()| rng.below(STORES as u64) as usize);
+    let [linked, hanging, full] = [(); 3].map(|()| rng.below(stores as u64) as usize);
     let slow = Duration::from_millis(200 + rng.below(200));
     let mut faults = vec![Mild::BrokenLink(linked), Mild::SlowSyncs(slow), Mild::HangingDisk(hanging)];
     faults.extend(can_mount.then_some(Mild::FullDisk(full)));
     let disturb = async {
         while !faults.is_empty() {
-            let fault = faults.swap_remove(rng.below(faults.len() as u64) as usize);
-            if let Mild::BrokenLink(store) = fault {
-                cluster.lead_coordinator(store).await;
+            let mut fault = faults.swap_remove(rng.below(faults.len() as u64) as usize);
+            if let Mild::BrokenLink(store) = &mut fault {
+                *store = voter_from(&cluster, *store).await;
+                cluster.lead_coordinator(*store).await;
             }
             println!("{fault:?}");
             let began = Instant::now();
@@ -151,6 +161,18 @@ pub async fn round(program: &Program, seed: u64, network: Box<dyn Network>, can_
     cluster.stores.iter_mut().for_each(Process::kill);
     machines.disks.iter().for_each(|disk| assert!(Command::new("umount").arg(disk).status().unwrap().success()));
     backups::check_restores(&folder, &key, snapshots.into_inner().unwrap(), rng).await;
+}
+
+/// The first store from this place on that has a voter of the coordinator.
+async fn voter_from(cluster: &Cluster, first: usize) -> usize {
+    let admin = AdminClient::new(cluster.endpoints(), ONSET);
+    let voters = until("the voters", async || admin.hosting().await.map_err(|error| error.to_string())).await.voters;
+    for store in (first..cluster.stores.len()).chain(0..first) {
+        if voters.contains(&cluster.store_id(store).await) {
+            return store;
+        }
+    }
+    panic!("no store is among the voters {voters:?}");
 }
 
 /// Each region takes a commit, and each port with a working disk takes a put.

@@ -119,11 +119,28 @@ fn a_follower_of_a_bank_behind_proxies() {
 #[test]
 #[ignore = "make chaos runs it"]
 fn everything_under_lasting_faults() {
+    rounds_of_everything(STORES, Duration::ZERO);
+}
+
+#[test]
+#[ignore = "make chaos runs it"]
+fn everything_on_seven_servers() {
+    rounds_of_everything(7, Duration::ZERO);
+}
+
+#[test]
+#[ignore = "make chaos runs it"]
+fn everything_with_50_ms_between_servers() {
+    rounds_of_everything(STORES, Duration::from_millis(50));
+}
+
+fn rounds_of_everything(stores: usize, round_trip: Duration) {
     let Some(program) = etcd::program() else { return };
     let can_mount = disks::enter_namespace().inspect_err(|error| println!("no disk fills up: {error}")).is_ok();
     // Processes are started by a thread that sees the disks.
     start_spawner();
-    rounds("proxies", proxies, async |seed, network| everything::round(&program, seed, network, can_mount).await);
+    let round = async |seed, network| everything::round(&program, seed, network, stores, can_mount).await;
+    rounds("proxies", || Ok(Box::new(Proxies::far(round_trip))), round);
 }
 
 /// B11: the coordinator's new leader gets no report from store 2.
@@ -162,15 +179,15 @@ fn on_own_thread(test: impl FnOnce() + Send + 'static) {
 
 /// How long the rounds of a test in this network may take. `None` if another network is wanted.
 fn share_of_time(network: &str) -> Option<Duration> {
-    // Raw requests, transactions and etcd's client run in each network. The three other kinds run only behind
+    // Raw requests, transactions and etcd's client run in each network. The five other kinds run only behind
     // proxies. Unless a network is named, the exchange of stores takes four more shares.
     let shares = match env::var("CHAOS_NETWORK").ok().as_deref() {
-        None => 13,
+        None => 15,
         Some(only) if only != network => {
             println!("skipped: CHAOS_NETWORK asks for {only}");
             return None;
         }
-        Some("proxies") => 6,
+        Some("proxies") => 8,
         Some(_) => 3,
     };
     Some(Duration::from_secs(minutes() * 60 / shares))

@@ -18,7 +18,8 @@ use std::time::Duration;
 use testkit::ports::free_address;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 
 use super::network::Network;
 use super::plan::{Abilities, Party};
@@ -28,6 +29,8 @@ use crate::support::process::Process;
 /// How late each piece of a slow party comes. It sends this many pieces of [`PIECE_BYTES`] in a second at most.
 const DELAY: Duration = Duration::from_millis(80);
 const PIECE_BYTES: usize = 16 << 10;
+/// The most pieces on their way between two far stores, in one direction of a connection.
+const PIECES_UNDER_WAY: usize = 1024;
 /// The caller of a dead process is reset after this time. tikv-client 0.4 can hang for ever if the reset comes at the
 /// moment of its first request to the coordinator. Without a proxy, the connection would not open at all.
 const REFUSAL_DELAY: Duration = Duration::from_millis(20);
@@ -60,9 +63,15 @@ type ProcessIds = Arc<Mutex<BTreeMap<Party, Arc<AtomicU32>>>>;
 pub struct Proxies {
     condition: watch::Sender<Condition>,
     processes: ProcessIds,
+    round_trip: Duration,
 }
 
 impl Proxies {
+    /// A network in which a round trip between two stores always takes so long. Clients are near each store.
+    pub fn far(round_trip: Duration) -> Self {
+        Self { round_trip, ..Self::default() }
+    }
+
     /// Puts a proxy in front of an address, and gives the proxy's address. `process` has the id of the party's process.
     pub fn front(&self, party: Party, target: &str, process: Arc<AtomicU32>) -> String {
         let outside = free_address();
@@ -73,6 +82,7 @@ impl Proxies {
             target: target.to_owned(),
             condition: self.condition.clone(),
             processes: Arc::clone(&self.processes),
+            round_trip: self.round_trip,
         };
         tokio::spawn(proxy.serve(TcpListener::from_std(listener).unwrap()));
         self.processes.lock().unwrap().insert(party, process);
@@ -125,6 +135,7 @@ struct Proxy {
     target: String,
     condition: watch::Sender<Condition>,
     processes: ProcessIds,
+    round_trip: Duration,
 }
 
 impl Proxy {
@@ -157,13 +168,44 @@ impl Proxy {
         target.set_nodelay(true)?;
         let (from_caller, to_caller) = caller.split();
         let (from_target, to_target) = target.split();
-        let there = pump(from_caller, to_target, parties, self.condition.subscribe());
-        let back = pump(from_target, to_caller, (self.party, from), self.condition.subscribe());
+        let there = self.convey(from_caller, to_target, parties);
+        let back = self.convey(from_target, to_caller, (self.party, from));
         tokio::select! {
             ended = async { tokio::try_join!(there, back) } => { ended?; }
             _ = resets.wait_for(|condition| condition.resets(parties) != before) => {}
         }
         Ok(())
+    }
+
+    /// Carries one direction. Between far stores each piece comes late, but does not hold the next one back.
+    async fn convey(
+        &self,
+        from: impl AsyncRead + Unpin,
+        mut to: impl AsyncWrite + Unpin,
+        link: (Party, Party),
+    ) -> io::Result<()> {
+        let is_far = matches!(link, (Party::Store(one), Party::Store(other)) if one != other);
+        if !is_far || self.round_trip.is_zero() {
+            return pump(from, to, link, self.condition.subscribe()).await;
+        }
+        let (entrance, mut wire) = tokio::io::duplex(PIECE_BYTES);
+        let (sender, mut under_way) = mpsc::channel(PIECES_UNDER_WAY);
+        let leave = async move {
+            let mut piece = vec![0; PIECE_BYTES];
+            while let length @ 1.. = wire.read(&mut piece).await? {
+                let due = Instant::now() + self.round_trip / 2;
+                sender.send((due, piece[..length].to_vec())).await.map_err(io::Error::other)?;
+            }
+            Ok(())
+        };
+        let arrive = async {
+            while let Some((due, piece)) = under_way.recv().await {
+                tokio::time::sleep_until(due).await;
+                to.write_all(&piece).await?;
+            }
+            to.shutdown().await
+        };
+        tokio::try_join!(pump(from, entrance, link, self.condition.subscribe()), leave, arrive).map(drop)
     }
 
     /// Whose the other end of a connection is.
@@ -256,6 +298,19 @@ mod tests {
             proxies.set_isolated(Party::Store(0), false);
             let mut answer = [0; 4];
             timeout(TIMEOUT, socket.read_exact(&mut answer)).await.unwrap().unwrap();
+        });
+    }
+
+    #[test]
+    fn far_stores_wait_for_a_round_trip() {
+        run(async {
+            let (dir, mut proxies) = (tempfile::tempdir().unwrap(), Proxies::far(DELAY));
+            // The test is another store now.
+            proxies.processes.lock().unwrap().insert(Party::Store(1), Arc::new(std::process::id().into()));
+            let mut socket = echo(&mut proxies, &dir).await;
+            let began = Instant::now();
+            assert_eq!(round_trip(&mut socket).await.unwrap(), *b"ping");
+            assert!(began.elapsed() >= DELAY);
         });
     }
 

@@ -22,6 +22,7 @@ use tempfile::TempDir;
 use testkit::ports::free_address;
 
 use self::calls::{Endpoint, Wire};
+use crate::support::placement::{Placement, check_cover};
 use crate::support::process::Process;
 use crate::support::program::Program;
 use crate::support::wait::until;
@@ -70,6 +71,26 @@ impl Fronts {
             until("the region splits", async || fronts.cluster.ctl(&["split", &format!("etcd/k/{border}")])).await;
         }
         fronts
+    }
+
+    /// Gives the records of leases a region of their own, which the third store leads. The other two stores lead the
+    /// regions of the keys, and the schedulers rest.
+    pub async fn set_leases_apart(&self) {
+        let cluster = &self.cluster;
+        Placement::unchanged(cluster).await.pause_schedulers().await;
+        until("the region splits", async || cluster.ctl(&["split", "etcd/l"])).await;
+        let border = mvcc::key::encode(b"etcd/l");
+        let routes = until("the coordinator knows the split", async || {
+            let routes = cluster.routes().await;
+            let is_known = routes.last().is_some_and(|last| last.descriptor.range.start == border);
+            if is_known && check_cover(&routes).is_ok() { Ok(routes) } else { Err(format!("{routes:?}")) }
+        })
+        .await;
+        for (route, store) in routes.iter().rev().zip([2].into_iter().chain([1, 0].into_iter().cycle())) {
+            let (region, store) = (route.descriptor.id.to_string(), cluster.store_id(store).await.to_string());
+            until("the store leads the region", async || cluster.ctl(&["transfer", &region, &store])).await;
+        }
+        cluster.lead_coordinator(0).await;
     }
 
     /// Starts the running stores of a cluster again, now with ports.

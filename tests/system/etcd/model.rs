@@ -152,6 +152,11 @@ impl Comparison {
         if path == "kv/compaction" && error.is_none() {
             self.requests.compacted = request["revision"].as_i64().unwrap();
         }
+        match (path, &mut self.requests.leases, error) {
+            ("lease/grant", Some(leases), None) => _ = leases.insert(request["ID"].as_i64().unwrap()),
+            ("lease/revoke", Some(leases), None) => _ = leases.remove(&request["ID"].as_i64().unwrap()),
+            _ => {}
+        }
         self.errors.extend(error.map(str::to_owned));
         assert_eq!(normalise(self.to_model(found)), normalise(expected), "call {}: {path} {request}", self.calls);
     }
@@ -217,6 +222,24 @@ fn random_requests_get_the_answers_of_etcd_through_the_gateway() {
     }
 }
 
+/// Without borders among the keys, each Txn has its keys in one region, and its leases in another one.
+#[test]
+#[ignore = "make etcd-model runs it"]
+fn the_answers_agree_with_a_border_between_keys_and_leases() {
+    for borders in [&[], BORDERS] {
+        run_within(Duration::from_secs(600), async {
+            let (wire, seed) = (Wire::Grpc, variable("RAFTYARD_ETCD_SEED", 4));
+            let (real, fronts) = tokio::join!(RealEtcd::start(), Fronts::start(ClusterShape::default(), borders));
+            fronts.set_leases_apart().await;
+            let mut comparison = Comparison::new(&real, &fronts, wire, seed).await;
+            comparison.requests.leases = Some(BTreeSet::new());
+            comparison.run(variable("RAFTYARD_ETCD_CALLS", 2000)).await;
+            comparison.end(wire, seed);
+            fronts.cluster.assert_no_panic();
+        });
+    }
+}
+
 #[test]
 #[ignore = "make etcd-model runs it"]
 fn a_script_with_users_and_roles_gets_the_answers_of_etcd() {
@@ -253,6 +276,7 @@ fn the_answers_agree_while_each_server_restarts_and_is_cut_off() {
             Fronts::start_placed(shape, BORDERS, |process, at| network.place(Party::Store(at), process)).await;
         let real = RealEtcd::start().await;
         let mut comparison = Comparison::new(&real, &fronts, wire, seed).await;
+        comparison.requests.leases = Some(BTreeSet::new());
         for (store, is_cut) in [false, true].into_iter().flat_map(|is_cut| (0..3).map(move |store| (store, is_cut))) {
             fronts.cluster.healthy().await;
             comparison.ours.remove(store);

@@ -1,5 +1,7 @@
 //! Seeded random requests, some of them wrong. Their revisions are those of the model.
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 use types::seed::Rng;
 
@@ -13,11 +15,13 @@ pub struct Requests {
     /// The model's revision, and that of its last compaction.
     pub present: i64,
     pub compacted: i64,
+    /// The model's leases, if the puts of a Txn shall have leases too.
+    pub leases: Option<BTreeSet<i64>>,
 }
 
 impl Requests {
     pub fn new(seed: u64) -> Self {
-        Self { rng: Rng::new(seed), present: 1, compacted: 0 }
+        Self { rng: Rng::new(seed), present: 1, compacted: 0, leases: None }
     }
 
     fn pick<T: Clone>(&mut self, of: &[T]) -> T {
@@ -52,6 +56,12 @@ impl Requests {
 
     fn lease(&mut self) -> i64 {
         self.pick(&[1, 2, -3, i64::MAX])
+    }
+
+    /// One that the model has, or 0 for none.
+    fn living_lease(&mut self) -> i64 {
+        let living = Vec::from_iter(self.leases.iter().flatten().copied());
+        if living.is_empty() { 0 } else { self.pick(&living) }
     }
 
     /// Adds a field in one of so many cases, under either of its names.
@@ -92,7 +102,8 @@ impl Requests {
             3 if self.rng.one_in(4) => put = json!({ "key": self.key(), "ignore_lease": true, "lease": 1 }),
             _ => {
                 put["value"] = self.value();
-                self.maybe(&mut put, 3, "lease", |this| if is_alone { this.lease() } else { 0 }.to_string().into());
+                let lease = if is_alone { Self::lease } else { Self::living_lease };
+                self.maybe(&mut put, 3, "lease", |this| lease(this).to_string().into());
             }
         }
         self.maybe(&mut put, 2, "prev_kv", |_| true.into());

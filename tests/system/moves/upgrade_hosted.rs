@@ -236,11 +236,13 @@ pub async fn released_clients(released: &Path) {
     check_logs(&cluster);
 }
 
-/// etcd's Go client writes, locks and renews at old and new fronts, under old and new leaders.
+/// etcd's Go client writes, locks, watches and uses leases at old and new fronts, under old and new leaders, and after
+/// the end of the upgrade. A border parts all its keys from the records of the leases.
 pub async fn etcd(seed: u64, released: &Path, client: &Program) {
     let fit = |process: Process, _| process.of_version(released);
     let Fronts { mut cluster, addresses } =
         Fronts::start_placed(ClusterShape::default(), &["key/3", "key/6"], fit).await;
+    until("the region splits", async || cluster.ctl(&["split", "etcd/l"])).await;
     let released_level = level(&cluster).await;
     let raises_level = released_level < types::level::NEWEST.into();
     let mut load = client.bare_command();
@@ -249,6 +251,14 @@ pub async fn etcd(seed: u64, released: &Path, client: &Program) {
         let new = this_version();
         let placement = Placement::of(&cluster).await;
         let mut rng = Rng::new(seed);
+        // Longer than a front avoids commands after an old leader's refusal.
+        let mut change_leaders = async |cluster: &Cluster| {
+            for _ in 0..4 {
+                cluster.leaders_known().await;
+                placement.hand_over(&mut rng, MOVES).await;
+                tokio::time::sleep(Duration::from_secs(3)).await;
+            }
+        };
         for (store, program) in [(0, &*new), (0, released), (0, &new), (1, &new), (2, &new)] {
             let finished = cluster.ctl(&["upgrade", "finish"]);
             // A coordinator of a release with levels finds nothing to do.
@@ -259,17 +269,16 @@ pub async fn etcd(seed: u64, released: &Path, client: &Program) {
             }
             assert_eq!(level(&cluster).await, released_level);
             replace(&mut cluster.stores[store], program).await;
-            // Together longer than a front avoids commands after an old leader's refusal.
-            for _ in 0..4 {
-                cluster.leaders_known().await;
-                placement.hand_over(&mut rng, MOVES).await;
-                tokio::time::sleep(Duration::from_secs(3)).await;
-            }
+            change_leaders(&cluster).await;
         }
         let reminds = || cluster.ctl(&["health"]).unwrap_or_else(|said| said).contains("ctl upgrade finish");
         assert_eq!(reminds(), raises_level);
         println!("{}", cluster.ctl(&["upgrade", "finish"]).unwrap());
         assert!(!reminds());
+        // The leases and locks from before meet the features of the new level.
+        change_leaders(&cluster).await;
+        replace(&mut cluster.stores[1], &new).await;
+        change_leaders(&cluster).await;
     })
     .await;
     check_logs(&cluster);

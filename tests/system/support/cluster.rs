@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use client::{ClientConfig, PdClient, PdConfig, RawClient, RegionRoute};
 use net::{CertificateFiles, Security};
 use tempfile::TempDir;
-use types::{KeyRange, StoreId};
+use types::{KeyRange, Peer, StoreId};
 
 use super::certificates::{Authority, open};
 use super::http;
@@ -331,18 +331,23 @@ impl Cluster {
 
     /// Waits until every running store has applied what the others have, region by region.
     pub async fn caught_up(&self) {
-        let running: Vec<_> =
-            self.stores.iter().filter(|store| store.is_running()).map(|store| store.status_address.clone()).collect();
+        let running: Vec<_> = self.stores.iter().filter(|store| store.is_running()).collect();
         let pd = self.pd().await;
         let mut goals = BTreeMap::new();
         until("every store has applied the same", async || {
             let mut verdict = Ok(());
+            let addresses = store_addresses(&pd).await?;
             // Each look asks for the regions again, because a region may have merged since the last look.
             for route in routes(&pd).await? {
                 let path = format!("/region/{}", route.descriptor.id.0);
                 let mut applied = Vec::new();
-                for address in &running {
-                    let status = http::json(address, &path).await?;
+                for store in &running {
+                    // With spare stores, each store has only some regions.
+                    let holds = |peer: &Peer| addresses.get(&peer.store_id.0) == Some(&store.address);
+                    if self.shape.spare_stores > 0 && !route.descriptor.peers.iter().any(holds) {
+                        continue;
+                    }
+                    let status = http::json(&store.status_address, &path).await?;
                     applied.push((status["applied_index"].as_u64(), status["last_index"].as_u64()));
                 }
                 // Consistency checks append entries all the time, and a follower learns of a commit with the next
