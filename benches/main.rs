@@ -11,7 +11,8 @@
 //! last release for it, and an empty value asks for none).
 //! `RAFTYARD_BENCH_STORES` (the size of the model of `placement`, with 1,000 regions for
 //! each store). `--list` shows the ids, `--large` adds what takes minutes by itself. `--size=N` sets the keys of
-//! `bytes`, `garbage` and `sustained`, the regions of `walks`, and the clients of `hot`.
+//! `bytes`, `garbage` and `sustained`, the regions of `walks`, the clients of `hot`, each server's clients in
+//! `scale-out`, and the milliseconds of a round trip in `distance`.
 //!
 //! Reading order: [`harness`] (turns, load, CPU, table), [`sides`] (what is measured), [`targets`] (the ids).
 

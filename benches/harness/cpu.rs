@@ -55,6 +55,11 @@ pub fn thread_time() -> Duration {
     Duration::new(time.tv_sec.unsigned_abs(), time.tv_nsec.unsigned_abs() as u32)
 }
 
+/// The CPU time of the living threads of another process.
+pub fn of_process(id: u32) -> Duration {
+    thread_times(&Path::new("/proc").join(id.to_string()).join("task")).values().sum()
+}
+
 fn process_time() -> Duration {
     // SAFETY: an all-zero `rusage` is a valid value, and the call writes nothing but the struct it is given.
     let usage = unsafe {

@@ -41,8 +41,7 @@ pub struct Options {
     pub large: bool,
     /// How many stores the model of placement has, if not the usual number.
     pub stores: Option<u64>,
-    /// The keys of `bytes`, `garbage` and `sustained`, the regions of `walks` and the clients of `hot`, if not the
-    /// usual numbers.
+    /// The size of a target, if not the usual one. The top of `main.rs` says what it counts.
     pub size: Option<u64>,
     /// Whether `sustained` has one store instead of three.
     pub single: bool,

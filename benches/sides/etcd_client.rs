@@ -5,7 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 pub use client::bench::EtcdClient;
 use client::bench::put_operation;
+use futures::channel::mpsc::{UnboundedSender, unbounded};
 use futures::stream::{self, BoxStream, StreamExt};
+use proto::etcdserverpb as pb;
 use proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::watch_request::RequestUnion;
@@ -13,13 +15,16 @@ use proto::etcdserverpb::{
     Compare, Event, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest, WatchRequest, WatchResponse,
 };
 use tokio::runtime::Runtime;
-use tonic::Status;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::{Channel, Endpoint};
+use tonic::{Status, Streaming};
 use tonic_prost::ProstCodec;
 use types::KeyRange;
 
 use crate::harness::clients::Client;
+
+/// Longer than a turn.
+const TTL_SECONDS: i64 = 600;
 
 /// So many connections and clients for each address. Neighbours in the result begin at different addresses.
 ///
@@ -58,7 +63,17 @@ pub async fn compare_and_put(client: &EtcdClient, key: Bytes, revision: i64, val
 
 /// The events of a range with their previous values, on a stream of its own. The stream ends when the watch fails.
 pub async fn watch(client: &EtcdClient, keys: KeyRange) -> Result<BoxStream<'static, Vec<Event>>, Status> {
-    let create = WatchCreateRequest { key: keys.start, range_end: keys.end, prev_kv: true, ..Default::default() };
+    watch_from(client, keys, 0).await
+}
+
+/// The same from a revision on.
+pub async fn watch_from(
+    client: &EtcdClient,
+    keys: KeyRange,
+    start_revision: i64,
+) -> Result<BoxStream<'static, Vec<Event>>, Status> {
+    let KeyRange { start: key, end: range_end } = keys;
+    let create = WatchCreateRequest { key, range_end, start_revision, prev_kv: true, ..Default::default() };
     let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
     let requests = tonic::Request::new(stream::iter([request]).chain(stream::pending()));
     let path = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
@@ -71,6 +86,60 @@ pub async fn watch(client: &EtcdClient, keys: KeyRange) -> Result<BoxStream<'sta
         Some((answer.events, answers))
     });
     Ok(events.boxed())
+}
+
+/// A lease that outlasts a turn.
+pub async fn grant(client: &EtcdClient) -> Result<i64, Status> {
+    let request = pb::LeaseGrantRequest { ttl: TTL_SECONDS, id: 0 };
+    let answer: pb::LeaseGrantResponse = client.call("/etcdserverpb.Lease/LeaseGrant", request).await?;
+    Ok(answer.id)
+}
+
+/// A put with a lease.
+pub async fn put_leased(client: &EtcdClient, key: Bytes, value: Bytes, lease: i64) -> Result<(), Status> {
+    let put = pb::PutRequest { key, value, lease, ..Default::default() };
+    client.call::<_, pb::PutResponse>("/etcdserverpb.KV/Put", put).await.map(drop)
+}
+
+/// Takes a mutex by the service `Lock`, and gives the owner's key.
+pub async fn lock(client: &EtcdClient, name: Bytes, lease: i64) -> Result<Bytes, Status> {
+    let answer: pb::LockResponse = client.call("/v3lockpb.Lock/Lock", pb::LockRequest { name, lease }).await?;
+    Ok(answer.key)
+}
+
+/// Gives it back.
+pub async fn unlock(client: &EtcdClient, key: Bytes) -> Result<(), Status> {
+    client.call("/v3lockpb.Lock/Unlock", pb::UnlockRequest { key }).await
+}
+
+/// A new lease, and a stream that renews it.
+pub struct Renewals {
+    request: pb::LeaseKeepAliveRequest,
+    requests: UnboundedSender<pb::LeaseKeepAliveRequest>,
+    answers: Streaming<pb::LeaseKeepAliveResponse>,
+}
+
+impl Renewals {
+    /// Grants the lease, and renews it once.
+    pub async fn open(client: &EtcdClient) -> Result<Self, Status> {
+        let request = pb::LeaseKeepAliveRequest { id: grant(client).await? };
+        let (requests, stream) = unbounded();
+        // Before the call, because etcd sends its headers only with the first answer.
+        requests.unbounded_send(request).expect("the stream is still here");
+        let path = PathAndQuery::from_static("/etcdserverpb.Lease/LeaseKeepAlive");
+        let call = client.ready().await?.streaming(tonic::Request::new(stream), path, ProstCodec::default()).await?;
+        let mut answers = call.into_inner();
+        answers.message().await?;
+        Ok(Self { request, requests, answers })
+    }
+
+    /// One keep-alive.
+    pub async fn renew(&mut self) -> Result<(), Status> {
+        // A stream that has ended gives no answer.
+        let _ = self.requests.unbounded_send(self.request);
+        let answer = self.answers.message().await?.filter(|answer| answer.ttl > 0);
+        answer.map(drop).ok_or_else(|| Status::aborted("the lease or its stream has ended"))
+    }
 }
 
 impl Client for EtcdClient {

@@ -11,23 +11,16 @@ use net::{Bounds, Port, Security, grpc};
 use observe::{ConnectionMetrics, Registry, discard_logger};
 use region::RegionMessage;
 use runtime::clock::MonotonicClock;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Runtime};
-use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep_until};
 use transport::{
     AddressResolver, Collaborators, InstanceCheck, InstanceError, Protocols, Receiver, ResolveError, StoreIdentity,
     Transport, TransportConfig, TransportMetrics,
 };
 use types::{InstanceId, Peer, StoreId};
 
+use super::relay::relay;
 use crate::harness::wait;
-
-/// Pieces of [`PIECE_BYTES`] that are under way between far stores at the most: 256 MiB.
-const PIECES_UNDER_WAY: usize = 4096;
-const PIECE_BYTES: usize = 64 << 10;
 
 /// Longest that the first message may take.
 const START: Duration = Duration::from_secs(30);
@@ -109,7 +102,9 @@ impl Link {
         let port = receiver.serve(port);
         to.spawn(grpc::server().add_service(receiver.service()).serve_with_incoming(port.into_stream()));
         if !round_trip.is_zero() {
-            address = wire.block_on(far(address, round_trip / 2)).map_err(words)?;
+            let far = wire.block_on(TcpListener::bind("127.0.0.1:0")).map_err(words)?;
+            let near = std::mem::replace(&mut address, far.local_addr().map_err(words)?.to_string());
+            wire.spawn(relay(far, near, round_trip, None));
         }
         let link = Self { sender: start(&from, 1, address), arrived, _receiver: receiver, _runtimes: [from, to, wire] };
         wait::until("the first message", START, || {
@@ -161,39 +156,5 @@ fn message(content: Bytes) -> RegionMessage {
         is_disk_spent: false,
         is_damaged: false,
         fortification: None,
-    }
-}
-
-/// An address from which everything takes so long to another.
-async fn far(address: String, delay: Duration) -> std::io::Result<String> {
-    let listener = TcpListener::bind("127.0.0.1:0").await?;
-    let own = listener.local_addr()?.to_string();
-    tokio::spawn(async move {
-        while let Ok((near, _)) = listener.accept().await {
-            let Ok(there) = TcpStream::connect(&address).await else { continue };
-            let ((from_near, to_near), (from_there, to_there)) = (near.into_split(), there.into_split());
-            tokio::spawn(late(from_near, to_there, delay));
-            tokio::spawn(late(from_there, to_near, delay));
-        }
-    });
-    Ok(own)
-}
-
-/// Passes on what comes, so much later. Ends with either side.
-async fn late(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, delay: Duration) {
-    let (pieces, mut under_way) = mpsc::channel::<(Instant, Vec<u8>)>(PIECES_UNDER_WAY);
-    tokio::spawn(async move {
-        while let Some((moment, piece)) = under_way.recv().await {
-            sleep_until(moment).await;
-            if to.write_all(&piece).await.is_err() {
-                break;
-            }
-        }
-    });
-    let mut buffer = vec![0; PIECE_BYTES];
-    while let Ok(count @ 1..) = from.read(&mut buffer).await {
-        if pieces.send((Instant::now() + delay, buffer[..count].to_vec())).await.is_err() {
-            break;
-        }
     }
 }

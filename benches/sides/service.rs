@@ -8,12 +8,14 @@ use bytes::Bytes;
 use client::http::{self, Method};
 use client::{ClientConfig, PdClient, PdConfig, RawClient};
 use net::Security;
+use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use types::KeyRange;
 
 use super::batched::Batched;
 use super::children::{Process, free_addresses};
 use super::etcd_client::{self, EtcdClient};
+use super::relay::relay;
 use super::{first_key, key};
 use crate::harness::clients::Client;
 use crate::harness::sample::REPLICAS;
@@ -51,16 +53,38 @@ impl<'a> Launch<'a> {
     }
 }
 
-/// Three stores and a coordinator, each a process; or three stores that host the coordinator.
+/// Stores that host the coordinator, with one region at first.
+#[derive(Clone, Copy)]
+pub struct Hosted<'a> {
+    /// Three or more. A region has three replicas.
+    pub stores: usize,
+    /// Whether the cluster is raw, or transactional.
+    pub is_raw: bool,
+    /// Whether each store has a port for etcd's clients.
+    pub serves_etcd: bool,
+    /// Between two stores. The etcd ports have no delay.
+    pub round_trip: Duration,
+    /// As in [`Launch`].
+    pub settings: &'a [(&'static str, &'a str)],
+}
+
+impl Default for Hosted<'_> {
+    fn default() -> Self {
+        Self { stores: REPLICAS, is_raw: false, serves_etcd: false, round_trip: Duration::ZERO, settings: &[] }
+    }
+}
+
+/// Three stores and a coordinator, each a process; or stores that host the coordinator.
 pub struct Service {
     /// The single coordinator, then the stores.
     processes: Vec<Process>,
-    /// How many stores there are. Each has a replica of every region.
     stores: usize,
     program: PathBuf,
     directory: PathBuf,
     /// The gRPC and status addresses of the stores, then those of the coordinator.
     addresses: Vec<(String, String)>,
+    /// The relays in front of the stores' gRPC ports; empty for none.
+    relays: Vec<String>,
     /// Where clients and stores look for the coordinator.
     endpoints: Vec<String>,
     /// The stores' ports for etcd's clients; empty for none.
@@ -119,7 +143,7 @@ impl Service {
     /// # Errors
     /// As [`start`](Self::start).
     pub fn hosted(directory: &Path, runtime: &Runtime) -> Result<Self, String> {
-        Self::host(false, &[], directory, runtime)
+        Self::host(&Hosted::default(), directory, runtime)
     }
 
     /// The same with a port for etcd's clients at each store.
@@ -127,27 +151,27 @@ impl Service {
     /// # Errors
     /// As [`start`](Self::start).
     pub fn as_etcd(has_local_reads: bool, directory: &Path, runtime: &Runtime) -> Result<Self, String> {
-        let local_reads = if has_local_reads { "true" } else { "false" };
-        let mut service = Self::host(true, &[("ETCD__LOCAL_READS", local_reads)], directory, runtime)?;
-        let clients = service.etcd_clients(1, runtime)?;
-        service.await_service(|_| clients.iter().all(|client| etcd_client::is_served(client, runtime)))?;
-        Ok(service)
+        let settings = &[("ETCD__LOCAL_READS", if has_local_reads { "true" } else { "false" })];
+        Self::host(&Hosted { serves_etcd: true, settings, ..Hosted::default() }, directory, runtime)
     }
 
-    fn host(
-        serves_etcd: bool,
-        settings: &[(&'static str, &str)],
-        directory: &Path,
-        runtime: &Runtime,
-    ) -> Result<Self, String> {
-        let settings = &[&[("STORAGE__API", "txn")], settings].concat();
-        let launch = Launch { is_transactional: true, settings, ..Launch::raw(this_build(), 1) };
+    /// Any cluster whose stores host the coordinator.
+    ///
+    /// # Errors
+    /// As [`start`](Self::start).
+    pub fn host(hosted: &Hosted<'_>, directory: &Path, runtime: &Runtime) -> Result<Self, String> {
+        let Hosted { stores, is_raw, serves_etcd, round_trip, settings } = *hosted;
+        let settings = &[&[("STORAGE__API", if is_raw { "raw" } else { "txn" })], settings].concat();
+        let launch = Launch { stores, is_transactional: !is_raw, settings, ..Launch::raw(this_build(), 1) };
         let mut service = Self::plan(&launch, directory);
-        service.endpoints = service.addresses[..REPLICAS].iter().map(|(address, _)| address.clone()).collect();
-        if serves_etcd {
-            service.etcd_addresses = free_addresses(REPLICAS);
-        }
+        service.relays = free_addresses(if round_trip.is_zero() { 0 } else { stores });
+        service.etcd_addresses = free_addresses(if serves_etcd { stores } else { 0 });
+        service.endpoints = (0..REPLICAS).map(|at| service.address(at).to_owned()).collect();
         service.start_stores()?;
+        for ((outside, (inside, _)), store) in service.relays.iter().zip(&service.addresses).zip(&service.processes) {
+            let listener = runtime.block_on(TcpListener::bind(outside)).map_err(|error| error.to_string())?;
+            runtime.spawn(relay(listener, inside.clone(), round_trip, Some(store.for_what().1)));
+        }
         let (security, body) = (Security::plain(), Bytes::from("{}"));
         service.await_service(|service| {
             let init = http::request(
@@ -160,20 +184,25 @@ impl Service {
             );
             runtime.block_on(init).is_ok_and(|answer| answer.status == 200)
         })?;
-        service.await_transactions(runtime)?;
+        if !is_raw {
+            service.await_transactions(runtime)?;
+        }
+        let ports = service.etcd_ports(runtime)?;
+        service.await_service(|_| ports.iter().all(|port| etcd_client::is_served(port, runtime)))?;
         Ok(service)
     }
 
     fn plan(launch: &Launch<'_>, directory: &Path) -> Self {
-        let addresses = free_addresses(2 * (REPLICAS + 1));
+        let addresses = free_addresses(2 * (launch.stores + 1));
         let addresses: Vec<_> = addresses.chunks(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect();
         Self {
             processes: Vec::new(),
             stores: launch.stores,
             program: launch.program.to_owned(),
             directory: directory.to_owned(),
-            endpoints: vec![addresses[REPLICAS].0.clone()],
+            endpoints: vec![addresses[launch.stores].0.clone()],
             addresses,
+            relays: Vec::new(),
             etcd_addresses: Vec::new(),
             is_transactional: launch.is_transactional,
             settings: launch.settings.iter().map(|(name, value)| (*name, (*value).to_owned())).collect(),
@@ -184,7 +213,7 @@ impl Service {
     fn start_coordinator(&mut self, regions: usize) -> Result<(), String> {
         let split_keys: Vec<String> =
             (1..regions).map(|region| String::from_utf8_lossy(&first_key(region)).into()).collect();
-        let mut coordinator = self.command("coordinator", "coordinator", REPLICAS);
+        let mut coordinator = self.command("coordinator", "coordinator", self.stores);
         coordinator.env("RAFTYARD__COORDINATOR__REPLICAS", self.stores.to_string());
         if !split_keys.is_empty() {
             coordinator.args(["--split-keys", &split_keys.join(",")]);
@@ -214,6 +243,7 @@ impl Service {
             let mut store = self.command("server", &name, at);
             store.args(["--pd-endpoints", &self.endpoints.join(",")]);
             store.args(self.etcd_addresses.get(at).map(|address| format!("--etcd-addr={address}")));
+            store.args(self.relays.get(at).map(|address| format!("--advertise-addr={address}")));
             store.envs(self.settings.iter().map(|(name, value)| (format!("RAFTYARD__{name}"), value)));
             self.processes.push(Process::start(name, &mut store, &self.directory)?);
         }
@@ -270,7 +300,7 @@ impl Service {
 
     /// The gRPC address of a store, by its place.
     pub fn address(&self, store: usize) -> &str {
-        &self.addresses[store].0
+        self.relays.get(store).unwrap_or(&self.addresses[store].0)
     }
 
     /// Kills a store of a cluster with a single coordinator, by its place.
@@ -335,6 +365,14 @@ impl Service {
     /// When an address makes no sense.
     pub fn etcd_clients(&self, connections: usize, runtime: &Runtime) -> Result<Vec<EtcdClient>, String> {
         etcd_client::connect(&self.etcd_addresses, connections, runtime)
+    }
+
+    /// A client of etcd for each store, which calls only that store.
+    ///
+    /// # Errors
+    /// When an address makes no sense.
+    pub fn etcd_ports(&self, runtime: &Runtime) -> Result<Vec<EtcdClient>, String> {
+        self.etcd_addresses.chunks(1).map(|address| Ok(etcd_client::connect(address, 1, runtime)?.remove(0))).collect()
     }
 
     /// Our own client of transactions.

@@ -4,6 +4,7 @@ mod backups;
 mod bytes_written;
 mod cores;
 mod database;
+mod distance;
 mod etcd;
 mod expiry;
 mod fill;
@@ -22,6 +23,7 @@ mod regions;
 mod requests;
 mod restart;
 mod rights;
+mod scale_out;
 mod snapshots;
 mod storm;
 mod sustained;
@@ -92,6 +94,8 @@ pub const ALL: &[Target] = &[
     Target { id: "WALKS", what: "regions that a resolve-locks pass wakes", measure: walks::measure },
     Target { id: "WATCH", what: "from a commit to its event, and what watches cost", measure: watches::measure },
     Target { id: "ETCD", what: "etcd's protocol at our servers against etcd", measure: etcd::measure },
+    Target { id: "SCALE-OUT", what: "the capacity of twelve servers against three", measure: scale_out::measure },
+    Target { id: "DISTANCE", what: "round trips of operations between far servers", measure: distance::measure },
     Target { id: "GARBAGE", what: "reads and disk space after many rewrites and deletes", measure: garbage::measure },
     Target { id: "TTL", what: "raw keys that expire: requests, and disk space afterwards", measure: expiry::measure },
     Target { id: "PLACEMENT", what: "placement against a model of a large cluster", measure: placement::measure },

@@ -3,13 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::channel::mpsc::{UnboundedSender, unbounded};
 use futures::future::try_join_all;
 use proto::etcdserverpb as pb;
 use tokio::sync::Mutex;
-use tonic::codegen::http::uri::PathAndQuery;
-use tonic::{Request, Status, Streaming};
-use tonic_prost::ProstCodec;
+use tonic::Status;
 
 use super::{Cluster, Layout, Turns, words};
 use crate::harness::clients::{self, Client};
@@ -17,10 +14,7 @@ use crate::harness::load::Load;
 use crate::harness::options::Options;
 use crate::harness::report::{Goal, Report};
 use crate::harness::sample::Sample;
-use crate::sides::etcd_client::EtcdClient;
-
-/// Longer than a turn.
-const TTL_SECONDS: i64 = 600;
+use crate::sides::etcd_client::{EtcdClient, Renewals, grant, lock, put_leased, unlock};
 
 pub fn renewals(options: &Options, report: &mut Report) -> Result<(), String> {
     let turns = Turns::take(options, |cluster| run(cluster, 64, Renewer::open, options))?;
@@ -53,38 +47,19 @@ fn run<C: Client>(
     clients::run(&cluster.runtime, &clients, cluster.processes(), load, options)
 }
 
-async fn grant(client: &EtcdClient) -> Result<i64, Status> {
-    let request = pb::LeaseGrantRequest { ttl: TTL_SECONDS, id: 0 };
-    let answer: pb::LeaseGrantResponse = client.call("/etcdserverpb.Lease/LeaseGrant", request).await?;
-    Ok(answer.id)
-}
-
 /// Renews one lease, on a stream of its own.
 #[derive(Clone)]
-struct Renewer {
-    request: pb::LeaseKeepAliveRequest,
-    requests: UnboundedSender<pb::LeaseKeepAliveRequest>,
-    answers: Arc<Mutex<Streaming<pb::LeaseKeepAliveResponse>>>,
-}
+struct Renewer(Arc<Mutex<Renewals>>);
 
 impl Renewer {
     async fn open(client: EtcdClient) -> Result<Self, Status> {
-        let request = pb::LeaseKeepAliveRequest { id: grant(&client).await? };
-        let (requests, stream) = unbounded();
-        // Before the call, because etcd sends its headers only with the first answer.
-        requests.unbounded_send(request).expect("the stream is still here");
-        let path = PathAndQuery::from_static("/etcdserverpb.Lease/LeaseKeepAlive");
-        let call = client.ready().await?.streaming(Request::new(stream), path, ProstCodec::default()).await?;
-        let mut answers = call.into_inner();
-        answers.message().await?;
-        Ok(Self { request, requests, answers: Arc::new(Mutex::new(answers)) })
+        Ok(Self(Arc::new(Mutex::new(Renewals::open(&client).await?))))
     }
 }
 
 impl Client for Renewer {
     async fn request(&self, _: Bytes, _: Bytes) -> bool {
-        self.requests.unbounded_send(self.request).is_ok()
-            && matches!(self.answers.lock().await.message().await, Ok(Some(answer)) if answer.ttl > 0)
+        self.0.lock().await.renew().await.is_ok()
     }
 }
 
@@ -94,9 +69,8 @@ struct Granter(EtcdClient);
 impl Client for Granter {
     async fn request(&self, key: Bytes, value: Bytes) -> bool {
         let Ok(id) = grant(&self.0).await else { return false };
-        let put = pb::PutRequest { key, value, lease: id, ..Default::default() };
         let revoke = pb::LeaseRevokeRequest { id };
-        self.0.call::<_, pb::PutResponse>("/etcdserverpb.KV/Put", put).await.is_ok()
+        put_leased(&self.0, key, value, id).await.is_ok()
             && self.0.call::<_, pb::LeaseRevokeResponse>("/etcdserverpb.Lease/LeaseRevoke", revoke).await.is_ok()
     }
 }
@@ -111,10 +85,7 @@ struct Locker {
 impl Client for Locker {
     async fn request(&self, _: Bytes, _: Bytes) -> bool {
         // After a split, this name lies in another region than the leases.
-        let lock = pb::LockRequest { name: "/mutex".into(), lease: self.lease };
-        let Ok(pb::LockResponse { key, .. }) = self.client.call("/v3lockpb.Lock/Lock", lock).await else {
-            return false;
-        };
-        self.client.call::<_, ()>("/v3lockpb.Lock/Unlock", pb::UnlockRequest { key }).await.is_ok()
+        let Ok(key) = lock(&self.client, "/mutex".into(), self.lease).await else { return false };
+        unlock(&self.client, key).await.is_ok()
     }
 }
