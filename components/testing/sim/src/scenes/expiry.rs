@@ -118,7 +118,8 @@ impl StagedCluster<'_> {
         Ok(self.raw(Request::Read(Query::Get { family: FAMILY, key: key.into() }))?.into_found().into_value())
     }
 
-    fn raw(&mut self, request: Request) -> Played<Response> {
+    /// Sends a request for the first region to the first store.
+    pub(super) fn raw(&mut self, request: Request) -> Played<Response> {
         let call = self.begin_raw(request)?;
         self.await_raw(call)
     }

@@ -9,12 +9,13 @@
 //! store, and the others by the second.
 //!
 //! Reading order: `stage` with `faults`, `requests`, `actors`, `followers`, `hosts`, `lost`; then the scenes, in the
-//! order of [`SCENES`].
+//! order of [`SCENES`]. [`costs`] uses the same stage to count messages.
 
 mod actors;
 mod bad_tables;
 mod clients;
 mod collection;
+pub mod costs;
 mod counts;
 mod discovery;
 mod expiry;

@@ -14,7 +14,7 @@ use crate::node::coordinator_node::{FromCoordinator, ToCoordinator};
 use crate::node::exchange::Exchange;
 use crate::node::guests::RemoteCall;
 use crate::node::streams::Piece;
-use crate::node::txn::message::Message;
+use crate::node::txn::message::{Message, Question};
 
 /// Lives of the two ends of a connection: of who opened it, and of who accepted.
 pub(crate) type Ends = (u64, u64);
@@ -129,12 +129,43 @@ pub(crate) enum Fate {
 /// Most packets that a clogged wire holds back; more are lost.
 const MAX_HELD: usize = 4096;
 
+/// What has been sent so far. Answers, heartbeats and reports do not count.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Traffic {
+    /// Calls to stores, without the polls.
+    pub(crate) calls: u64,
+    pub(crate) polls: u64,
+    /// For timestamps and routes.
+    pub(crate) questions: u64,
+    /// Raft messages with entries.
+    pub(crate) appends: u64,
+}
+
+impl Traffic {
+    fn count(&mut self, cargo: &Cargo) {
+        match cargo {
+            Cargo::Call { .. } => self.calls += 1,
+            Cargo::Txn(message) => match &**message {
+                Message::Call(_, call) if call.is_poll() => self.polls += 1,
+                Message::Call(..) | Message::RawPut(..) => self.calls += 1,
+                Message::Question(_, Question::Timestamps(_) | Question::Locate { .. }) => self.questions += 1,
+                Message::Question(..) | Message::Answer(..) => {}
+            },
+            Cargo::Messages { messages, .. } => {
+                self.appends += messages.iter().filter(|message| !message.raft.entries.is_empty()).count() as u64;
+            }
+            _ => {}
+        }
+    }
+}
+
 /// All wires.
 pub(crate) struct Network {
     endpoints: usize,
     wires: Vec<Wire>,
     dice: Dice,
     pub(crate) weather: Weather,
+    pub(crate) traffic: Traffic,
 }
 
 impl Network {
@@ -142,7 +173,7 @@ impl Network {
     pub(crate) fn new(endpoints: usize, mut dice: Dice) -> Self {
         let wire = |_| Wire { base: dice.micros(50, 800), ..Wire::default() };
         let wires = (0..endpoints * endpoints).map(wire).collect();
-        Self { endpoints, wires, dice, weather: Weather::default() }
+        Self { endpoints, wires, dice, weather: Weather::default(), traffic: Traffic::default() }
     }
 
     fn wire(&mut self, from: Endpoint, to: Endpoint) -> &mut Wire {
@@ -183,6 +214,7 @@ impl Network {
 
     /// Sends a packet.
     pub(crate) fn send(&mut self, leaves: Instant, packet: Packet) -> Fate {
+        self.traffic.count(&packet.cargo);
         let weather = self.weather;
         let is_lost = self.dice.chance(weather.loses);
         let wire = self.wire(packet.from, packet.to);

@@ -28,6 +28,13 @@ pub(crate) struct LayerCall {
     pub(super) request: Request,
 }
 
+impl LayerCall {
+    /// Whether a watch asks for changes.
+    pub(crate) fn is_poll(&self) -> bool {
+        matches!(self.request, Request::Poll(_) | Request::Changes(_))
+    }
+}
+
 /// A question to the coordinator, or to the oracle of a static cluster.
 #[derive(Clone, Debug)]
 pub(crate) enum Question {

@@ -144,6 +144,12 @@ impl Server {
         }
     }
 
+    /// A new client in the store's process.
+    pub(crate) fn client(&self) -> txn::Client {
+        let port = &self.entrance.port;
+        txn::Client::new(Host::new(Arc::clone(&port.executor), port.clone()), port.clone())
+    }
+
     /// A call has arrived.
     pub(crate) fn call(&self, call: LayerCall, back: WayBack) {
         let LayerCall { header, timeout, is_background, request } = call;
