@@ -44,7 +44,9 @@ const MAX_ANSWER_BYTES: usize = 64 << 20;
 
 /// The sentence of a call that was refused for a lack of rights (J12). Release 0.3 leaves its first words out.
 fn denial(status: &tonic::Status) -> Option<String> {
-    let sentence = status.message().trim_start_matches(rights::DENIED);
+    // tonic takes the refusal of a port that speaks TLS for a denial, and has the port's words only in the source.
+    let lacks_tls = status.code() == tonic::Code::PermissionDenied && status.message().starts_with("h2 protocol error");
+    let sentence = if lacks_tls { net::SPEAK_TLS } else { status.message().trim_start_matches(rights::DENIED) };
     (status.code() == tonic::Code::PermissionDenied).then(|| format!("{}{sentence}", rights::DENIED))
 }
 
