@@ -320,6 +320,8 @@ impl Caller {
             // Never within a run: rare work cannot be subtracted.
             history_period: Duration::from_secs(86_400),
             ring_bytes: 1 << 20,
+            level: Arc::new(types::level::NEWEST.into()),
+            spans: Default::default(),
         };
         let metrics = (EtcdMetrics::new(&Registry::new(), store), LeaseMetrics::new(&Registry::new(), store));
         let front = Front::start(&client, config, metrics, observe::discard_logger());

@@ -69,7 +69,7 @@ impl Leases {
         let mut retry = cluster.retry();
         // Before the start timestamp, which may cost a round trip.
         if cluster.is_divided(&command).await? {
-            return Ok(None);
+            return Ok(Submitted::Unfit);
         }
         let mut resolver = LockResolver::new(cluster, Timestamp::ZERO);
         let mut fence = Timestamp::ZERO;
