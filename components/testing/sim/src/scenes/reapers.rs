@@ -43,7 +43,7 @@ impl StagedCluster<'_> {
     }
 
     /// Gives the lease, and the end of its time. The checker hears of that promise.
-    fn grant(&mut self) -> Played<(Lease, Instant)> {
+    fn grant_lease(&mut self) -> Played<(Lease, Instant)> {
         let called = self.simulation.world.now;
         let leases = key_leases(&self.client);
         let lease = self.run("a grant", Box::pin(async move { leases.grant(TTL).await }))?;
@@ -72,7 +72,7 @@ pub(super) fn a_reaper_dies_in_its_turn(stage: &mut StagedCluster<'_>) -> Played
     with_state(&stage.simulation.world, |state| state.without_reaper = Some(store(0)));
     stage.open_with_seats()?;
     let [first, ..] = stage.holders()?;
-    let (lease, end) = stage.grant()?;
+    let (lease, end) = stage.grant_lease()?;
     stage.pass(TTL - 2 * MOMENT)?;
     stage.stall_apply();
     stage.pass_until(end + 3 * MOMENT)?;
@@ -87,7 +87,7 @@ pub(super) fn a_leader_dies_with_its_reaper(stage: &mut StagedCluster<'_>) -> Pl
     stage.open_with_seats()?;
     let holders = stage.holders()?;
     require(holders[0] == 0, "the leader's reaper must have the first seat", holders)?;
-    let (lease, end) = stage.grant()?;
+    let (lease, end) = stage.grant_lease()?;
     stage.pass(TTL - SECOND)?;
     stage.kill_for_good(0);
     stage.require_end_by(lease, end + TAKEOVER)?;
@@ -97,7 +97,7 @@ pub(super) fn a_leader_dies_with_its_reaper(stage: &mut StagedCluster<'_>) -> Pl
 /// The records get leaders whose reapers have had no seat. These take the first seat, and the oldest holder stays.
 pub(super) fn leaders_without_a_seat_take_over(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_with_seats()?;
-    let (lease, end) = stage.grant()?;
+    let (lease, end) = stage.grant_lease()?;
     for _ in 0..4 {
         let holders = stage.holders()?;
         let leader = (0..STORES).find(|node| !holders.contains(node)).expect("there are more stores than seats");
@@ -112,7 +112,7 @@ pub(super) fn leaders_without_a_seat_take_over(stage: &mut StagedCluster<'_>) ->
 /// All holders start anew within a second, so nobody has a count. The checker requires that the lease lives its time.
 pub(super) fn all_holders_lose_their_counts(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_with_seats()?;
-    let (lease, _) = stage.grant()?;
+    let (lease, _) = stage.grant_lease()?;
     stage.pass(TTL / 4)?;
     for node in stage.holders()? {
         stage.restart(node)?;
@@ -130,8 +130,8 @@ pub(super) fn the_leases_reach_their_limit(stage: &mut StagedCluster<'_>) -> Pla
         leases.records().limit.store(2, Ordering::Relaxed);
         (leases.start_reaper(LeaseMetrics::new(&Registry::new(), store(0)), &observe::discard_logger()), leases)
     });
-    stage.grant()?;
-    stage.grant()?;
+    stage.grant_lease()?;
+    stage.grant_lease()?;
     stage.pass(4 * SECOND)?;
     for (_, leases) in &processes {
         let leases = leases.clone();
