@@ -6,7 +6,7 @@ use observe::{LeaseMetrics, Registry};
 use types::{ClusterId, KeyRange, StoreId};
 
 use super::leases::begin;
-use super::world::{SECOND, World};
+use super::world::{Fate, SECOND, World};
 use crate::{LeaseId, Leases};
 
 const ID: LeaseId = LeaseId(7);
@@ -97,4 +97,19 @@ fn the_reaper_sweeps_the_old_stale_entries_of_all_pages() {
     assert_eq!(metrics.swept.get(), 400);
     assert_eq!([count(&mut world, &leases, "etcd/l/k/"), count(&mut world, &leases, "etcd/l/o/")], [305, 3]);
     assert_eq!(world.run(leases.keys(ID, 999)).unwrap().len(), 303);
+}
+
+#[test]
+fn the_sweep_passes_a_page_whose_keys_it_cannot_read() {
+    let (mut world, leases) = world();
+    let metrics = LeaseMetrics::new(&Registry::new(), StoreId(1));
+    list(&mut world, &leases, "a", 256, [false, true, true]);
+    list(&mut world, &leases, "b", 7, [false, true, true]);
+    world.rule(|request| match request {
+        Request::BatchGet(get) if get.keys.iter().any(|key| key.starts_with(b"etcd/k/a")) => Fate::Refuse,
+        _ => Fate::Serve,
+    });
+    let _reaper = leases.clone().with_sweep(10 * SECOND).start_reaper(metrics.clone(), &observe::discard_logger());
+    world.pass(120 * SECOND);
+    assert_eq!(metrics.swept.get(), 7);
 }
