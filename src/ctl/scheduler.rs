@@ -64,8 +64,8 @@ fn subject(name: &str) -> String {
     if name == "all" { "all schedulers are".to_owned() } else { format!("the scheduler {name} is") }
 }
 
-/// Waits until the store leads no region, and no region needs its vote. Gives up when the leaders cease to become
-/// fewer.
+/// Waits until the store leads neither a region nor the coordinator, and no region needs its vote. Gives up when the
+/// leaders cease to become fewer.
 async fn until_it_may_stop(cluster: &AdminClient, store: StoreId, timeout: Duration) -> Result<(), CtlError> {
     let _waiting = Waiting::begin(&Handle::current(), format!("the leaders to leave store {store}"));
     let mut fewest = u64::MAX;
@@ -77,6 +77,8 @@ async fn until_it_may_stop(cluster: &AdminClient, store: StoreId, timeout: Durat
         };
         // Reports lag behind elections, and the store knows nothing of a transfer that is on its way to it.
         let leaders = own_leaders(cluster, store).await?.max(known.leaders).max(known.scores.leaders as u64);
+        // No count of leaders has the system region.
+        let leaders = leaders + u64::from(cluster.hosting().await?.leader == Some(store.0));
         let needed_by = known.needed_by.unwrap_or_default();
         if leaders == 0 && needed_by == 0 {
             return Ok(());

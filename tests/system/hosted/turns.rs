@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use serde_json::Value;
 use tikv_client::{CheckLevel, RawClient, TransactionClient, TransactionOptions};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::support::Cluster;
 use crate::support::settings::is_long;
 use crate::support::timestamps::Timestamps;
 use crate::support::wait::until;
+use crate::support::{Cluster, ClusterShape, run};
 
 /// A key of each region of the default shape. No load writes them.
 const KEYS: [&str; 6] = ["a?", "e?", "i?", "n?", "s?", "x?"];
@@ -65,6 +66,24 @@ pub async fn in_turn(cluster: &mut Cluster, fault: Fault) {
     println!(
         "{fault:?}: a timestamp and all regions after {outages:.2?}; {given} timestamps, {failed} failed requests for one"
     );
+}
+
+/// A store that leads no region may still lead the coordinator.
+#[test]
+fn an_eviction_ends_when_the_coordinator_has_left_too() {
+    run(async {
+        let cluster = Cluster::start(ClusterShape::default().hosted()).await;
+        let store = cluster.store_id(0).await;
+        let id = store.to_string();
+        let evict = || cluster.ctl(&["--timeout", "120", "scheduler", "evict", &id]);
+        cluster.ctl(&["scheduler", "pause", "leaders"]).unwrap();
+        until("the leaders leave", async || evict()).await;
+        cluster.ctl(&["scheduler", "unevict", &id]).unwrap();
+        cluster.lead_coordinator(0).await;
+        evict().unwrap();
+        let shown: Value = serde_json::from_str(&cluster.ctl(&["coordinator", "--json"]).unwrap()).unwrap();
+        assert!(shown["leader"].as_u64().is_some_and(|leader| leader != store), "{shown}");
+    });
 }
 
 /// TiKV's clients, with their connections and routes.
