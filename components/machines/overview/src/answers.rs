@@ -50,6 +50,11 @@ pub struct Store {
 }
 
 impl Store {
+    /// Whether the store has left because of damage.
+    pub fn is_drained(&self) -> bool {
+        self.repair.as_ref().is_some_and(|repair| repair.state == "drained")
+    }
+
     /// Its id.
     pub const fn id(&self) -> StoreId {
         StoreId(self.store.id)

@@ -197,8 +197,9 @@ impl AdminClient {
 
     /// The stores that have lately left because of damage.
     pub(super) async fn drained_stores(&self) -> Result<Vec<Store>, AskError> {
-        let Stores { stores, .. } = read(Whom::Pd, self.pd(Method::Get, "/stores?state=2", None).await?)?;
-        Ok(stores.into_iter().filter(|store| store.repair.is_some()).collect())
+        let Some(answer) = self.pd_if_known("/stores?state=2").await? else { return Ok(Vec::new()) };
+        let Stores { stores, .. } = read(Whom::Pd, answer)?;
+        Ok(stores.into_iter().filter(Store::is_drained).collect())
     }
 
     /// pd-server and earlier releases list stores without the id of their cluster.
@@ -582,6 +583,8 @@ mod tests {
         assert_eq!(kinds(released).await, [""; 0]);
         let no_operators = |path: &str| if path.contains("operators") { (500, json!("no")) } else { released(path) };
         assert_eq!(kinds(no_operators).await, ["not-checked"]);
+        let no_removed = |path: &str| if path.contains("state=2") { (500, json!("no")) } else { released(path) };
+        assert_eq!(kinds(no_removed).await, ["not-checked"]);
         let no_sense = |path: &str| if path.contains("vitals") { (200, json!({ "state": 1 })) } else { released(path) };
         assert_eq!(kinds(no_sense).await, ["status-silent"]);
         let other = |path: &str| if path.contains("vitals") { (200, json!({ "store_id": 2 })) } else { released(path) };

@@ -173,7 +173,7 @@ impl Poller {
             Ok((regions, count)) => {
                 poll.probes.miss_lost_stores(known, &regions);
                 (poll.regions, poll.region_count) = (regions, count);
-                poll.drained = drained.unwrap_or_default();
+                poll.drained = or_default(drained, "its removed stores", &mut poll);
                 poll.operators = or_default(operators, "its operators", &mut poll);
                 poll.settings = or_default(settings, "its settings", &mut poll);
                 // Without the rules, the number of a region's replicas is not known.

@@ -12,7 +12,6 @@ use crate::poll::Poll;
 /// The state of a store that has taken the place of a damaged one.
 const REBUILT: &str = "rebuilt";
 /// The state of a damaged store that has left the cluster.
-const DRAINED: &str = "drained";
 
 pub(super) fn find(poll: &Poll) -> Vec<Problem> {
     let stores = poll.stores.iter().flat_map(|store| [damaged(poll, store), unscrubbed(poll, store.id())]);
@@ -22,11 +21,10 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
 pub(super) fn notices(poll: &Poll) -> impl Iterator<Item = String> {
     poll.stores.iter().chain(&poll.drained).filter_map(|store| {
         let (id, Repair { state, cause, detail, .. }) = (store.id(), store.repair.as_ref()?);
-        match state.as_str() {
-            REBUILT if store.store.state_name != "Tombstone" => Some(format!("Store {id} is new: {detail}.")),
-            DRAINED => Some(format!("Store {id} was damaged: {}. {}.", cause.trim_end_matches('.'), capital(detail))),
-            _ => None,
+        if store.is_drained() {
+            return Some(format!("Store {id} was damaged: {}. {}.", cause.trim_end_matches('.'), capital(detail)));
         }
+        (state == REBUILT).then(|| format!("Store {id} is new: {detail}."))
     })
 }
 
