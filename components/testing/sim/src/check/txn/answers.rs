@@ -263,10 +263,9 @@ fn check_count(
     let at = Timestamp(scan.version);
     let has_value = |key: &&Bytes| history.visible(key, at).is_some_and(|write| write.value.is_some());
     let count = history.keys(&counted).filter(|key| history.covers(key)).filter(has_value).count();
-    // The history does not know the keys in the range of a range delete.
-    let most = if history.covers_all(&counted) { count } else { usize::MAX };
+    let most = count + history.doubtful(&counted);
     require((count..=most).contains(&(got.skipped as usize)), || {
-        format!("a scan at {at} counts {} of {count} keys in {counted:?}", got.skipped)
+        format!("a scan at {at} counts {} of {count} to {most} keys in {counted:?}", got.skipped)
     })?;
     history.mark_read(&counted, &BTreeSet::new(), at);
     Ok(rest)

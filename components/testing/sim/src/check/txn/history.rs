@@ -86,6 +86,8 @@ pub(super) struct History {
     /// The newest timestamp at which each key was read.
     read_marks: Marks,
     destroyed: Vec<KeyRange>,
+    /// The keys that were written in those ranges. The history does not know their versions.
+    pub(super) unjudged: BTreeSet<Bytes>,
 }
 
 impl History {
@@ -105,9 +107,10 @@ impl History {
         !self.destroyed.iter().any(|range| range.contains(key))
     }
 
-    /// The same for each key of a range.
-    pub(super) fn covers_all(&self, range: &KeyRange) -> bool {
-        !self.destroyed.iter().any(|destroyed| destroyed.overlaps(range))
+    /// How many keys of a range may have outlived a range delete, or have come after it.
+    pub(super) fn doubtful(&self, range: &KeyRange) -> usize {
+        let later = self.unjudged.iter().filter(|key| range.contains(key));
+        BTreeSet::from_iter(self.keys(range).filter(|key| !self.covers(key)).chain(later)).len()
     }
 
     /// The keys of a range that have a history.

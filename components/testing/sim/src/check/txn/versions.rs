@@ -37,7 +37,11 @@ struct Change {
 pub(super) fn written(history: &mut History, request: Option<&Request>, batch: &[Mutation]) -> Result<(), Violation> {
     let mut changes: BTreeMap<Bytes, Change> = BTreeMap::new();
     for mutation in batch.iter().filter(|_| !matches!(request, Some(Request::DeleteRange(_)))) {
-        let Some(key) = plain(first_key(mutation)).filter(|key| history.covers(key)) else { continue };
+        let Some(key) = plain(first_key(mutation)) else { continue };
+        if !history.covers(&key) {
+            history.unjudged.insert(key);
+            continue;
+        }
         let noted = changes.entry(key).or_default().note(mutation);
         noted.ok_or_else(|| Violation::new(NAME, format!("a batch holds what does not read: {mutation:?}")))?;
     }
