@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use bytes::Bytes;
-use futures::TryStreamExt;
-use layer::in_parallel;
 use proto::etcdserverpb::KeyValue;
 use txn::{Snapshot, Transaction, VersionScan};
 use types::{KeyRange, RequestError, Timestamp, successor};
@@ -15,8 +13,8 @@ use crate::records::{self, KEYS};
 
 /// A request takes no part of the budget for so many bytes.
 const FREE_BYTES: usize = 64 << 10;
-/// The most reads that one request has in flight.
-const MAX_PARALLEL: usize = 16;
+/// The most keys that one request reads at a time. Their values come before the room counts them.
+const MAX_AHEAD: usize = 16;
 
 /// Takes so many more bytes of the server's memory for answers, or refuses.
 pub type Budget<'a> = &'a (dyn Fn(usize) -> Result<(), RequestError> + Sync);
@@ -107,7 +105,7 @@ impl View {
         }
         let (pair, has_room) = match self.ahead.remove(key) {
             Some(pair) => (pair, true),
-            None => (self.fetch(key.clone()).await?.1, false),
+            None => (self.snapshot.get_versioned(records::stored_key(key)).await?.map(records::decode), false),
         };
         if let Some(txn) = &self.txn {
             let stored = records::stored_key(key);
@@ -118,7 +116,7 @@ impl View {
         Ok(pair)
     }
 
-    /// Reads keys side by side, for later calls of [`get`](Self::get).
+    /// Reads keys in batches, for later calls of [`get`](Self::get).
     pub(crate) async fn prefetch(&mut self, mut keys: Vec<Bytes>, room: &mut Room<'_>) -> Result<(), Stop> {
         keys.retain(|key| !self.read.contains_key(key) && !self.ahead.contains_key(key));
         keys.sort();
@@ -126,21 +124,16 @@ impl View {
         if keys.len() < 2 {
             return Ok(());
         }
-        let view = &*self;
-        let mut reads = in_parallel(MAX_PARALLEL, keys.into_iter().map(|key| view.fetch(key)));
-        let mut found = Vec::new();
-        while let Some((key, pair)) = reads.try_next().await? {
-            room.take(pair.as_ref().map_or(0, records::weight))?;
-            found.push((key, pair));
+        for keys in keys.chunks(MAX_AHEAD) {
+            let stored = Vec::from_iter(keys.iter().map(|key| records::stored_key(key)));
+            let mut found = self.snapshot.batch_get_versioned(stored.clone()).await?;
+            for (key, stored) in keys.iter().zip(stored) {
+                let pair = found.remove(&stored).map(records::decode);
+                room.take(pair.as_ref().map_or(0, records::weight))?;
+                self.ahead.insert(key.clone(), pair);
+            }
         }
-        drop(reads);
-        self.ahead.extend(found);
         Ok(())
-    }
-
-    async fn fetch(&self, key: Bytes) -> Result<(Bytes, Option<KeyValue>), txn::Error> {
-        let stored = records::stored_key(&key);
-        Ok((key, self.snapshot.get_versioned(stored).await?.map(records::decode)))
     }
 
     /// Begins a walk. The whole range counts as read.

@@ -53,7 +53,7 @@ pub async fn claims(snapshot: &Snapshot, listed: &[(Bytes, Bytes)]) -> Result<Ve
             wanted.push(key.clone());
             wanted.extend((!is_ticket).then(|| records.ownership(key)));
         }
-        let found = snapshot.read_keys(wanted, has_writers, |value, writer| (value, writer)).await?;
+        let found = snapshot.read_keys(wanted, has_writers).await?;
         claims.extend(entries.into_iter().map(|(entry, value)| {
             let Entry { name, lease, key, is_ticket } = &entry;
             let stored = found.get(key).map(|(stored, _)| stored);
@@ -111,7 +111,7 @@ async fn judge(
     let mut judged = Vec::new();
     for part in owned.chunks(VALUES_AT_A_TIME) {
         let wanted = Vec::from_iter(part.iter().flat_map(|(entry, key, _)| [entry.clone(), key.clone()]));
-        let found = snapshot.read_keys(wanted, true, |value, writer| (value, writer)).await?;
+        let found = snapshot.read_keys(wanted, true).await?;
         for (entry, key, ownership) in part {
             let is_leased = found.contains_key(entry) && holds(&found, entry, key, *ownership);
             judged.push((key.clone(), is_leased.then_some(ownership.lease)));

@@ -215,6 +215,11 @@ impl Snapshot {
             .transpose()
     }
 
+    /// The same for several keys, with one request for each region. Absent keys are left out.
+    pub async fn batch_get_versioned(&self, keys: Vec<Bytes>) -> Result<BTreeMap<Bytes, Versioned>, Error> {
+        self.read_batches(keys, BatchGetRequest { need_commit_ts: true, ..Default::default() }, Versioned::of).await
+    }
+
     /// The first pairs of a range with their commit timestamps, as a rule a few megabytes of them at most, and the rest
     /// of the range.
     pub async fn scan_versioned(
@@ -264,15 +269,25 @@ impl Snapshot {
 
     /// The keys that have a value.
     pub(crate) fn read_all(&self, keys: Vec<Bytes>) -> BoxFuture<'_, Result<BTreeMap<Bytes, Bytes>, Error>> {
-        self.read_keys(keys, false, |value, _| value)
+        self.read_batches(keys, BatchGetRequest::default(), |pair| Ok(pair.value))
     }
 
     /// The same, on request with the start timestamps of the writers. A store of release 0.3 gives zeros.
-    pub(crate) fn read_keys<T: Send + 'static>(
+    pub(crate) async fn read_keys(
+        &self,
+        keys: Vec<Bytes>,
+        need_start_ts: bool,
+    ) -> Result<BTreeMap<Bytes, (Bytes, Timestamp)>, Error> {
+        let wishes = BatchGetRequest { need_start_ts, ..Default::default() };
+        self.read_batches(keys, wishes, |pair| Ok((pair.value, Timestamp(pair.start_ts)))).await
+    }
+
+    /// `wishes` says which timestamps the pairs are to have.
+    fn read_batches<T: Send + 'static>(
         &self,
         mut keys: Vec<Bytes>,
-        need_start_ts: bool,
-        make: fn(Bytes, Timestamp) -> T,
+        wishes: BatchGetRequest,
+        make: fn(KvPair) -> Result<T, Error>,
     ) -> BoxFuture<'_, Result<BTreeMap<Bytes, T>, Error>> {
         Box::pin(async move {
             let mut resolver = self.lock_resolver();
@@ -286,8 +301,7 @@ impl Snapshot {
                     context: self.context(&resolver),
                     keys,
                     version,
-                    need_start_ts,
-                    ..Default::default()
+                    ..wishes.clone()
                 };
                 let asked = page.at_most(keys.len());
                 let result = self.cluster.call_all::<BatchGetRequest>(&keys[..asked], &request).await;
@@ -296,8 +310,9 @@ impl Snapshot {
                 for response in responses {
                     Error::check(response.error)?;
                     for pair in response.pairs {
+                        check_visible(pair.commit_ts, self.timestamp)?;
                         match pair.error {
-                            None => drop(found.insert(pair.key, make(pair.value, Timestamp(pair.start_ts)))),
+                            None => drop(found.insert(pair.key.clone(), make(pair)?)),
                             Some(error) => locks.push(Error::lock_in(*error)?),
                         }
                     }
