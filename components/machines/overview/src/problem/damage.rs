@@ -11,7 +11,6 @@ use crate::poll::Poll;
 
 /// The state of a store that has taken the place of a damaged one.
 const REBUILT: &str = "rebuilt";
-/// The state of a damaged store that has left the cluster.
 
 pub(super) fn find(poll: &Poll) -> Vec<Problem> {
     let stores = poll.stores.iter().flat_map(|store| [damaged(poll, store), unscrubbed(poll, store.id())]);
