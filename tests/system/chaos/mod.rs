@@ -34,9 +34,11 @@ pub mod proxies;
 mod sockets;
 mod transactions;
 
+use std::collections::BTreeSet;
 use std::env;
 use std::time::Duration;
 
+use client::admin::AdminClient;
 use disturber::Disturber;
 use namespaces::Namespaces;
 use network::Network;
@@ -44,10 +46,12 @@ use plan::Party;
 use probes::Probes;
 use proxies::Proxies;
 use runtime::spawn::{Spawner, ThreadSpawner};
-use types::ColumnFamily;
+use testkit::ports::free_address;
 use types::seed::Rng;
+use types::{ColumnFamily, StoreId};
 
 use crate::client_go::program::Program;
+use crate::etcd::calls::{Endpoint, Wire};
 use crate::support::contents::Contents;
 use crate::support::counter::count;
 use crate::support::history;
@@ -164,6 +168,47 @@ fn raw_keys_have_routes_while_a_link_to_the_coordinator_is_broken() {
         cluster.lead_coordinator(1).await;
         let pairs = until("a new client reads all regions", async || cluster.ctl(&["export"])).await;
         assert!(pairs.contains("found"), "{pairs}");
+    });
+}
+
+/// The server at one end has no replica. The other end leads the coordinator and the keys (B11).
+#[test]
+fn a_port_serves_while_its_link_to_a_store_without_a_common_region_is_broken() {
+    run_within(ROUND_BOUND, async {
+        let mut network = Proxies::default();
+        let ports = [(); 4].map(|()| free_address());
+        let place = |process, store: Option<usize>| {
+            network.place(Party::Store(store.unwrap()), process).flag("--etcd-addr", &ports[store.unwrap()])
+        };
+        let shape = ClusterShape { split_keys: Vec::new(), spare_stores: 1, ..ClusterShape::default() };
+        let cluster = Cluster::start_placed(shape.transactional().hosted(), place).await;
+        let placement = Placement::of(&cluster).await;
+        placement.pause_schedulers().await;
+        let admin = AdminClient::new(cluster.endpoints(), ROUND_BOUND);
+        let voters = until("three voters", async || {
+            let voters = admin.hosting().await.map_err(|error| error.to_string())?.voters;
+            if voters.len() == 3 {
+                Ok(BTreeSet::from_iter(voters.into_iter().map(StoreId)))
+            } else {
+                Err(format!("{voters:?}"))
+            }
+        })
+        .await;
+        placement.put_on("etcd/k/key", &voters).await;
+        let mut empty = 0;
+        while voters.contains(&StoreId(cluster.store_id(empty).await)) {
+            empty += 1;
+        }
+        let leader = (empty + 1) % ports.len();
+        cluster.lead_coordinator(leader).await;
+        let region = until("the routes", async || placement.routes().await).await[0].descriptor.id.to_string();
+        let store = cluster.store_id(leader).await.to_string();
+        until("that store leads the keys", async || cluster.ctl(&["transfer", &region, &store])).await;
+        let port = Endpoint::new(&ports[empty], Wire::Json);
+        port.insist("key", "before").await;
+        network.set_cut(Party::Store(leader), Party::Store(empty), true);
+        network.set_cut(Party::Store(empty), Party::Store(leader), true);
+        port.insist("key", "served").await;
     });
 }
 

@@ -35,6 +35,15 @@ pub struct LinkSurvey {
 }
 
 impl StoreHandle {
+    /// Makes these stores neighbours, whatever regions they have. More than [`MAX_NAMED_STORES`] count as none: the
+    /// heartbeats grow with the square of their number.
+    pub fn watch_links(&self, mut stores: BTreeSet<StoreId>) {
+        if stores.len() > MAX_NAMED_STORES {
+            stores.clear();
+        }
+        *self.parts.liveness.watched.lock() = stores;
+    }
+
     /// Renews what the store tells its neighbours about all links, and reads what they tell. Call it each second.
     pub fn survey_links(&self, contact: Contact) -> LinkSurvey {
         let neighbours = self.parts.liveness.neighbours();

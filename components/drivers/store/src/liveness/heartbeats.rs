@@ -53,6 +53,8 @@ impl Liveness {
         let window_bytes = window_bytes(&self.env, needed.len());
         // A store of an earlier release tells no window. It probably has the same settings.
         self.neighbours.windows().set_default_bytes(window_bytes);
+        // After the windows: these stores send no entries.
+        needed.extend(self.watched.lock().iter().filter(|store| **store != from));
         let synced_to = self.env.engines.log.synced_to();
         // The clock is read before any heartbeat leaves (P3).
         for (to, heartbeat) in self.neighbours.heartbeats(only_slow, &needed, self.env.clock.uptime()) {

@@ -10,12 +10,13 @@ mod heartbeats;
 mod ticks;
 mod watchdog;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use lease::{Life, Neighbours, Positions, Timing};
 use parking_lot::Mutex;
 use region::{Input, LeaseEffect, Pace, StoreInput};
-use types::RegionId;
+use types::{RegionId, StoreId};
 
 use self::delays::Delays;
 use self::ticks::Ticks;
@@ -38,6 +39,8 @@ pub(crate) struct Liveness {
     delays: Delays,
     /// The region at which the sweep over all regions has stopped (Q4).
     swept: Mutex<RegionId>,
+    /// Stores that get heartbeats although they may share no region with this one (B11).
+    pub(crate) watched: Mutex<BTreeSet<StoreId>>,
 }
 
 impl Liveness {
@@ -66,6 +69,7 @@ impl Liveness {
             ticks: Ticks::new(&config.capacities),
             delays: Delays::default(),
             swept: Mutex::default(),
+            watched: Mutex::default(),
         }
     }
 

@@ -19,6 +19,7 @@ mod founder;
 pub(crate) mod hosting;
 pub(crate) mod join;
 pub(crate) mod level;
+pub(crate) mod links;
 pub(crate) mod move_in;
 pub(crate) mod peers;
 mod policy;

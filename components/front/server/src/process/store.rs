@@ -43,6 +43,7 @@ use crate::cluster::agent::drive;
 use crate::cluster::hosting::{Hosting, Parts, follow_leaders};
 use crate::cluster::join::Joiner;
 use crate::cluster::level::DataLevel;
+use crate::cluster::links::watch_links;
 use crate::cluster::peers::PdResolver;
 use crate::cluster::rebuild::{Rebuilder, Shut};
 use crate::cluster::survey::SurveyService;
@@ -486,6 +487,7 @@ async fn start(
     let page = page.merge(status::usage::routes(&cluster, Some((handle.clone(), server.data_dir.clone()))));
     let page = status::activity::attach(page, &activity);
     ports.status.show(Arc::new(source), operations.merge(page).merge(targets));
+    runtime.spawn(watch_links(handle.clone(), hosted.clone(), Arc::clone(&addresses)));
     runtime.spawn(refresh_addresses(addresses, pd.clone(), logger.clone()));
     runtime.spawn(follow_leaders(hosted.clone(), pd.clone()));
     runtime.spawn(Arc::clone(&observer).fail_with({
