@@ -35,9 +35,10 @@ fn a_store_that_has_lost_the_end_of_its_log_stops_and_stays_out() {
         tokio::time::sleep(Duration::from_secs(2)).await;
 
         cluster.stores[2].kill();
-        let log = File::options().write(true).open(newest_log(&cluster, 2)).unwrap();
-        log.set_len(log.metadata().unwrap().len() - LOST_BYTES).unwrap();
-        // The start also knows how long the file was a moment ago. A disk that drops writes loses that note too.
+        let path = newest_log(&cluster, 2);
+        let written = fs::read(&path).unwrap().iter().rposition(|byte| *byte != 0).unwrap() as u64;
+        File::options().write(true).open(path).unwrap().set_len(written - LOST_BYTES).unwrap();
+        // The start also knows how far the log was synced a moment ago. A disk that drops writes loses that note too.
         for file in fs::read_dir(cluster.stores[2].data_dir.join("log")).unwrap().map(Result::unwrap) {
             if file.file_name().to_string_lossy().starts_with("REACH") {
                 fs::remove_file(file.path()).unwrap();

@@ -26,6 +26,8 @@ use crate::support::{Cluster, ClusterShape, run_within};
 
 /// A few keys in one page of the log; one value over several pages; one over several of the log's blocks.
 const VALUE_BYTES: [usize; 3] = [100, 20_000, 200_000];
+const FILE_SYSTEMS: [&str; 2] = ["ext4", "xfs"];
+const SYNCS: &str = "raftyard_append_log_duration_seconds_count";
 const WRITERS: u64 = 8;
 /// Keys begin with one of these, so that they lie in all regions of the default shape.
 const REGIONS: [&str; 6] = ["b", "f", "j", "o", "t", "y"];
@@ -39,14 +41,47 @@ const BOUND: Duration = Duration::from_secs(120);
 fn a_power_cut_takes_nothing_that_was_acknowledged() {
     let Ok(cuts) = std::env::var("POWER_CUTS") else { return println!("skipped: `make power-cuts` runs this") };
     let cuts: usize = cuts.parse().unwrap_or_else(|error| panic!("POWER_CUTS is {cuts:?}: {error}"));
-    for (place, value_bytes) in VALUE_BYTES.into_iter().enumerate() {
-        let cuts = (cuts + place) / VALUE_BYTES.len();
-        run_within(BOUND * (cuts as u32 + 2), round(cuts, value_bytes));
+    let rounds = FILE_SYSTEMS.into_iter().flat_map(|file_system| VALUE_BYTES.map(|bytes| (file_system, bytes)));
+    for (place, (file_system, value_bytes)) in rounds.enumerate() {
+        let cuts = (cuts + place) / (FILE_SYSTEMS.len() * VALUE_BYTES.len());
+        run_within(BOUND * (cuts as u32 + 2), round(cuts, file_system, value_bytes));
     }
 }
 
-async fn round(cuts: usize, value_bytes: usize) {
-    let mut disk = Disk::new().unwrap_or_else(|error| panic!("{error}"));
+/// Without the zeros ahead of the log, the file system's journal takes a second flush (D21).
+#[test]
+#[ignore = "make power-cuts runs it"]
+fn a_small_sync_flushes_the_disk_once() {
+    if std::env::var("POWER_CUTS").is_err() {
+        return println!("skipped: `make power-cuts` runs this");
+    }
+    for file_system in FILE_SYSTEMS {
+        run_within(BOUND, async {
+            let disk = Disk::new(file_system).unwrap_or_else(|error| panic!("{error}"));
+            let first_on_disk = |mut process: Process, store: Option<usize>| {
+                if store == Some(0) {
+                    process.data_dir = disk.path().join(&process.name);
+                }
+                process
+            };
+            let cluster = Cluster::start_placed(ClusterShape::default(), first_on_disk).await;
+            let client = cluster.raw_client().await;
+            let mut counts = Vec::new();
+            for _ in 0..2 {
+                for number in 0..1000 {
+                    client.put(key(0, number), value(0, number, 256)).await.unwrap();
+                }
+                counts.push((disk.flushes() as f64, cluster.metric(0, SYNCS).await));
+            }
+            let (flushes, syncs) = (counts[1].0 - counts[0].0, counts[1].1 - counts[0].1);
+            println!("{file_system}: {:.2} flushes for each of {syncs} syncs", flushes / syncs);
+            assert!(syncs > 100.0 && (0.9..1.1).contains(&(flushes / syncs)));
+        });
+    }
+}
+
+async fn round(cuts: usize, file_system: &str, value_bytes: usize) {
+    let mut disk = Disk::new(file_system).unwrap_or_else(|error| panic!("{error}"));
     let directory = disk.path().to_owned();
     let on_disk = |mut process: Process, _| {
         process.data_dir = directory.join(&process.name);
@@ -86,7 +121,7 @@ async fn round(cuts: usize, value_bytes: usize) {
     }
     cluster.assert_no_panic();
     println!(
-        "{value_bytes} bytes: {cuts} power cuts, {repaired} processes cut an unfinished write off, nothing is lost"
+        "{file_system}, {value_bytes} bytes: {cuts} power cuts, {repaired} processes cut an unfinished write off, nothing is lost"
     );
 }
 

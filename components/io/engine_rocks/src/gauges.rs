@@ -1,6 +1,7 @@
 //! RocksDB's own numbers, as they are at one moment.
 
 use std::ops::RangeBounds;
+use std::path::Path;
 
 use rocksdb::properties::{self, PropName};
 use rocksdb::{CStrLike, ColumnFamily, DB};
@@ -46,4 +47,15 @@ pub(crate) fn level_bytes(db: &DB, family: &ColumnFamily, levels: impl RangeBoun
         levels.contains(&level).then_some(mebibytes << 20)
     };
     table.lines().filter_map(bytes_of).sum()
+}
+
+/// The size of the files in a directory whose names have an ending.
+pub(crate) fn file_bytes(directory: &Path, ending: &str) -> u64 {
+    let Ok(files) = directory.read_dir() else { return 0 };
+    files
+        .flatten()
+        .filter(|file| file.path().extension().is_some_and(|extension| extension == ending))
+        .filter_map(|file| file.metadata().ok())
+        .map(|metadata| metadata.len())
+        .sum()
 }

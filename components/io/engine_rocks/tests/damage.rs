@@ -1,13 +1,16 @@
 //! Damage to the log engine's write-ahead log: an unfinished end is cut off, anything else stops the store (D15).
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use engine::{Durability, EngineError, Entry, HardState, LogBatch, LogEngine, LogOp};
+use engine_rocks::{LogEngineConfig, RocksLogEngine};
+use slog::{Drain, Logger, Never, OwnedKVList, Record, o};
 use tempfile::TempDir;
 use types::{LogIndex, PeerId, RegionId, Term};
 
-use crate::common::{copy, open_log, try_open_log};
+use crate::common::{copy, logger, open_log, try_open_log};
 
 fn entry(index: u64) -> Entry {
     Entry { index, term: 1, data: Bytes::from(vec![index as u8; 1_000]), ..Entry::default() }
@@ -16,16 +19,18 @@ fn entry(index: u64) -> Entry {
 /// Writes entries 1 to `last`, one batch each, and leaves them in one file of the write-ahead log.
 fn write(directory: &Path, last: u64) -> PathBuf {
     let log = open_log(directory);
-    for index in 1..=last {
-        let op = LogOp::Append {
-            region: RegionId(1),
-            peer: PeerId(1),
-            entries: vec![entry(index)],
-            hard_state: HardState { term: Term(1), vote: PeerId(1), commit: LogIndex(index - 1) },
-        };
-        log.write(LogBatch { ops: vec![op] }, Durability::Synced).unwrap();
-    }
+    (1..=last).for_each(|index| append(&log, entry(index)));
     drop(log);
+    only_file(directory)
+}
+
+fn append(log: &dyn LogEngine, entry: Entry) {
+    let hard_state = HardState { term: Term(1), vote: PeerId(1), commit: LogIndex(entry.index - 1) };
+    let op = LogOp::Append { region: RegionId(1), peer: PeerId(1), entries: vec![entry], hard_state };
+    log.write(LogBatch { ops: vec![op] }, Durability::Synced).unwrap();
+}
+
+fn only_file(directory: &Path) -> PathBuf {
     let files = directory.read_dir().unwrap().map(|file| file.unwrap().path());
     let mut files: Vec<_> = files.filter(|path| path.extension().is_some_and(|it| it == "log")).collect();
     assert_eq!(files.len(), 1, "{files:?}");
@@ -43,6 +48,49 @@ fn flip(path: &Path, place: usize) {
     let mut bytes = std::fs::read(path).unwrap();
     bytes[place] ^= 0x10;
     std::fs::write(path, bytes).unwrap();
+}
+
+/// Each change of the length costs a sync a commit of the file system's journal (D21).
+#[test]
+fn small_syncs_seldom_make_the_file_longer() {
+    let growths = |bytes: usize, is_low_on_space: bool| {
+        let directory = TempDir::new().unwrap();
+        // With the default memtable, so that the log stays in one file.
+        let log = RocksLogEngine::open(directory.path(), &LogEngineConfig::default(), logger()).unwrap();
+        log.set_low_on_space(is_low_on_space);
+        let wal = only_file(directory.path());
+        let lengths = (1..=300).map(|index| {
+            append(&log, Entry { data: vec![index as u8; bytes].into(), ..entry(index) });
+            std::fs::metadata(&wal).unwrap().len()
+        });
+        BTreeSet::from_iter(lengths.skip(100)).len()
+    };
+    assert!(growths(1_000, false) <= 2 && growths(4_000, false) <= 5);
+    assert_eq!([growths(20_000, false), growths(1_000, true)], [200, 200], "large syncs; a disk that is low on space");
+}
+
+/// Fails at the warning of an unfinished write.
+struct NoCut;
+
+impl Drain for NoCut {
+    type Ok = ();
+    type Err = Never;
+
+    fn log(&self, record: &Record<'_>, _: &OwnedKVList) -> Result<(), Never> {
+        assert!(!record.msg().to_string().contains("cut off"));
+        Ok(())
+    }
+}
+
+#[test]
+fn the_zeros_of_a_killed_process_go_without_a_warning() {
+    let [running, killed] = [(); 2].map(|()| TempDir::new().unwrap());
+    let log = open_log(running.path());
+    (1..=50).for_each(|index| append(&log, entry(index)));
+    copy(running.path(), killed.path());
+    assert!(std::fs::read(only_file(killed.path())).unwrap().ends_with(&[0; 100_000]));
+    let logger = Logger::root(NoCut, o!());
+    assert_eq!(last_entry(&RocksLogEngine::open(killed.path(), &LogEngineConfig::default(), logger).unwrap()), 50);
 }
 
 #[test]
@@ -105,8 +153,13 @@ fn an_emptied_or_missing_newest_file_is_refused() {
     for length in [0, sound.len() / 3] {
         std::fs::write(&wal, &sound[..length]).unwrap();
         let refused = try_open_log(directory.path()).unwrap_err();
-        assert!(refused.to_string().contains(&format!("has {length} bytes, and had")), "{refused}");
+        assert!(refused.to_string().contains("or more on disk"), "{refused}");
     }
+    let mut zeroed = sound.clone();
+    zeroed[sound.len() / 3..].fill(0);
+    std::fs::write(&wal, zeroed).unwrap();
+    let refused = try_open_log(directory.path()).unwrap_err();
+    assert!(refused.to_string().contains("or more on disk"), "a file that has kept its length: {refused}");
     std::fs::rename(&wal, wal.with_file_name("000001.log")).unwrap();
     let refused = try_open_log(directory.path()).unwrap_err();
     assert!(refused.to_string().contains("is gone, the newest file"), "{refused}");
@@ -120,8 +173,12 @@ fn the_note_of_an_earlier_release_counts_and_gets_its_new_name() {
     let directory = TempDir::new().unwrap();
     let wal = write(directory.path(), 50);
     let (note, earlier) = (directory.path().join("REACH_WAL"), directory.path().join("LOG_REACH"));
-    std::fs::rename(&note, &earlier).unwrap();
-    let (sound, noted) = (std::fs::read(&wal).unwrap(), std::fs::read(&earlier).unwrap());
+    // Earlier releases noted the length.
+    let sound = std::fs::read(&wal).unwrap();
+    let mut noted = [&std::fs::read(&note).unwrap()[..9], &(sound.len() as u64).to_be_bytes()].concat();
+    noted.extend(crc32fast::hash(&noted).to_be_bytes());
+    std::fs::write(&earlier, &noted).unwrap();
+    ["REACH_WAL", "REACH_SYNCED"].iter().for_each(|name| std::fs::remove_file(directory.path().join(name)).unwrap());
     std::fs::write(&wal, "").unwrap();
     let refused = try_open_log(directory.path()).unwrap_err();
     assert!(refused.to_string().contains("has 0 bytes, and had"), "{refused}");

@@ -33,12 +33,12 @@ use types::{InstanceId, LogIndex, PeerId, RegionId, StoreId, Term};
 use self::recover::{corruption, decoded, item, iterate, read_number};
 use self::stage::Staged;
 use self::table::{RegionRecord, RegionTable};
-use self::wal::{Mark, ReachNotes};
+use self::wal::{Mark, ReachNotes, Zeros};
 use crate::config::LogEngineConfig;
 use crate::data_files::RocksFiles;
 use crate::database::Database;
 use crate::error::Engine;
-use crate::gauges::{compaction_bytes, property};
+use crate::gauges::{compaction_bytes, file_bytes, property};
 use crate::keys::{
     IDENT_KEY, INSTANCE_KEYS, MARKER_KEYS, MEMBERSHIP_KEY, TOLD_KEY, entry_key, marker_key, parse_entry_key,
     parse_instance_key,
@@ -70,6 +70,7 @@ pub struct RocksLogEngine {
     /// Up to which sequence number, included, the log is on disk.
     synced_to: AtomicU64,
     reach: ReachNotes,
+    zeros: Zeros,
     manifest: ManifestNotes,
     /// Held shared by writers that write to regions of their own and wait for the disk. Two others hold it alone.
     /// Clean-up does not own the regions that it cleans: from the copy of a region's record to its publication no other
@@ -132,6 +133,7 @@ impl RocksLogEngine {
             database,
             synced_to,
             reach: ReachNotes::default(),
+            zeros: Zeros::default(),
             manifest: ManifestNotes::begin(path, &logger),
             regions_in_use,
             poison,
@@ -194,11 +196,15 @@ impl LogEngine for RocksLogEngine {
         if batch.is_empty() && durability == Durability::Buffered {
             return Ok(());
         }
+        let bytes = batch.bytes();
         crate::perf::stop_counting();
         self.db.write_opt(batch.into_write_batch(), options).map_err(|error| self.poison(error))?;
         if durability == Durability::Synced {
             self.synced_to.fetch_max(self.db.latest_sequence_number(), Ordering::AcqRel);
-            self.reach.synced(self.db.path());
+            self.reach.synced(self.db.path(), self.synced_to());
+            if !self.is_low_on_space.load(Ordering::Acquire) {
+                self.zeros.synced(self.db.path(), bytes);
+            }
         }
         self.dead_bytes.fetch_add(self.table.publish(records), Ordering::Relaxed);
         drop(regions);
@@ -362,7 +368,7 @@ impl LogEngine for RocksLogEngine {
             bytes_written: self.options.get_ticker_count(Ticker::WalFileBytes),
             syncs: self.options.get_ticker_count(Ticker::WalFileSynced),
             sync_micros: self.options.get_histogram_data(Histogram::WalFileSyncMicros).sum(),
-            disk_bytes: self.table_bytes() + options::wal_bytes(self.db.path()),
+            disk_bytes: self.table_bytes() + file_bytes(self.db.path(), "log"),
         }
     }
 }

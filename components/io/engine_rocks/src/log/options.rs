@@ -58,14 +58,3 @@ pub(crate) fn compact() -> CompactOptions {
     options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
     options
 }
-
-/// Bytes of the write-ahead log's files.
-pub(crate) fn wal_bytes(directory: &Path) -> u64 {
-    let Ok(files) = directory.read_dir() else { return 0 };
-    files
-        .flatten()
-        .filter(|file| file.path().extension().is_some_and(|extension| extension == "log"))
-        .filter_map(|file| file.metadata().ok())
-        .map(|metadata| metadata.len())
-        .sum()
-}

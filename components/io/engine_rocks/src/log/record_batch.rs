@@ -71,6 +71,11 @@ impl RecordBatch {
         self.count == 0
     }
 
+    /// How many bytes the write takes.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
     /// The batch as RocksDB takes it.
     pub(crate) fn into_write_batch(mut self) -> WriteBatch {
         self.bytes[8..HEADER_BYTES].copy_from_slice(&self.count.to_le_bytes());

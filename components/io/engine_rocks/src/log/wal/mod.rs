@@ -18,13 +18,14 @@
 //! The log must also continue the tables, and each of its files the file before. If sequence numbers are missing there,
 //! the same marks tell whether they were on disk. Then the manifest has lost a flush, or a file of the log is gone.
 //!
-//! Reading order: [`records`](crate::records), [`mark`], [`scan`], [`reach`], then this file.
+//! Reading order: [`records`](crate::records), [`mark`], [`scan`], [`reach`], this file, then [`zeros`].
 
 mod mark;
 #[cfg(test)]
 mod power_cuts;
 mod reach;
 mod scan;
+mod zeros;
 
 use std::fs::File;
 use std::io;
@@ -36,6 +37,7 @@ use slog::Logger;
 pub(super) use self::mark::Mark;
 pub(super) use self::reach::ReachNotes;
 use self::scan::{End, Scan};
+pub(super) use self::zeros::Zeros;
 use super::recover::corruption;
 use crate::error::Engine;
 use crate::manifest::is_made;
@@ -56,19 +58,26 @@ pub(super) fn repair(directory: &Path, in_tables: u64, logger: &Logger) -> Resul
     if let Some(cause) = reach::missing(directory, &log).map_err(io_error)? {
         return Err(corruption(cause));
     }
-    let (end, begins) = log.read(in_tables).map_err(io_error)?;
+    let (scan, begins) = log.read(in_tables).map_err(io_error)?;
+    let end = scan.end();
     if let End::Damaged { place, what } = end {
         let file = begins.partition_point(|begin| *begin <= place) - 1;
         let path = log.files[file].1.display();
         let place = place - begins[file];
         return Err(corruption(format!("{path}, byte {place}: {what}")));
     }
+    if let Some(cause) = reach::missing_writes(directory, &log, scan.complete_to()) {
+        return Err(corruption(cause));
+    }
     // Behind all checks: a start that refuses changes nothing.
     reach::migrate(directory).map_err(io_error)?;
     if let End::Unfinished { place } = end {
         reach::forget(directory).map_err(io_error)?;
-        let bytes = log.cut(&begins, place).map_err(io_error)?;
-        slog::warn!(logger, "an unfinished write was cut off the log engine's log"; "bytes" => bytes);
+        log.cut(&begins, place).map_err(io_error)?;
+        // Zeros alone are no write (D21). They go too: a file of only zeros before the next one would count as damage.
+        if let bytes @ 1.. = scan.data_end().saturating_sub(place) {
+            slog::warn!(logger, "an unfinished write was cut off the log engine's log"; "bytes" => bytes);
+        }
     }
     // A process that was killed leaves writes that are in the machine's memory alone. RocksDB replays them and never
     // syncs these files again, so that another power cut could bring the files back with gaps in front of synced
@@ -95,8 +104,8 @@ impl Log {
         Ok(Self { files })
     }
 
-    /// How the log ends, and the place at which each file begins.
-    fn read(&self, in_tables: u64) -> io::Result<(End, Vec<u64>)> {
+    /// The finished scan, and the place at which each file begins.
+    fn read(&self, in_tables: u64) -> io::Result<(Scan, Vec<u64>)> {
         let mut scan = Scan::behind(in_tables);
         let mut begins = Vec::with_capacity(self.files.len());
         for (_, path) in &self.files {
@@ -104,13 +113,12 @@ impl Log {
             for_each_block(path, |block| scan.block(block))?;
             scan.end_file();
         }
-        Ok((scan.end(), begins))
+        Ok((scan, begins))
     }
 
-    /// Cuts the log at a place, and returns how many bytes were cut off. The newest file comes first: when the cut is
-    /// interrupted, the gap is still there, and the next start makes the same cut again.
-    fn cut(&self, begins: &[u64], place: u64) -> io::Result<u64> {
-        let mut bytes = 0;
+    /// Cuts the log at a place. The newest file comes first: when the cut is interrupted, the gap is still there, and
+    /// the next start makes the same cut again.
+    fn cut(&self, begins: &[u64], place: u64) -> io::Result<()> {
         for ((_, path), begin) in self.files.iter().zip(begins).rev() {
             let file = File::options().write(true).open(path)?;
             let length = file.metadata()?.len();
@@ -118,12 +126,11 @@ impl Log {
             if length > wanted {
                 file.set_len(wanted)?;
                 file.sync_all()?;
-                bytes += length - wanted;
             }
             if *begin <= place {
                 break;
             }
         }
-        Ok(bytes)
+        Ok(())
     }
 }

@@ -21,6 +21,9 @@ use crate::{LogEngineConfig, RocksLogEngine};
 const REGION: RegionId = RegionId(1);
 const PEER: PeerId = PeerId(2);
 const PAGE_BYTES: usize = 4096;
+const SECTOR_BYTES: usize = 512;
+/// The most zeros ahead of a log (D21).
+const ZEROS_BYTES: u64 = 320 << 10;
 const HISTORIES: u64 = 8;
 const CUTS: u64 = 4;
 
@@ -86,7 +89,8 @@ impl History {
         let bytes = 1 + rng.below(most) as usize;
         let mut data = noise(rng.next_u64(), bytes);
         if rng.one_in(4) {
-            let log = fs::read(log_file(directory)).unwrap();
+            let mut log = fs::read(log_file(directory)).unwrap();
+            log.truncate(log.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1));
             let length = bytes.min(log.len());
             data[..length].copy_from_slice(&log[..length]);
         }
@@ -173,12 +177,13 @@ fn log_file(directory: &Path) -> std::path::PathBuf {
     files.filter(|path| path.extension().is_some_and(|extension| extension == "log")).max().unwrap()
 }
 
-/// Each page of the unsynced part is there, or is not, or is as it was between two writes. The file may be shorter, or
-/// longer.
+/// Each page or sector of the unsynced part is there, or is not, or is as it was between two writes. The file may be
+/// shorter, or end in zeros.
 fn tear(log: &mut Vec<u8>, synced: usize, rng: &mut Rng) {
     let length = log.len();
-    for page in (synced / PAGE_BYTES * PAGE_BYTES..length).step_by(PAGE_BYTES) {
-        let unsynced = &mut log[page.max(synced)..length.min(page + PAGE_BYTES)];
+    let unit = if rng.one_in(2) { PAGE_BYTES } else { SECTOR_BYTES };
+    for first in (synced / unit * unit..length).step_by(unit) {
+        let unsynced = &mut log[first.max(synced)..length.min(first + unit)];
         let kept = match rng.below(4) {
             0 => 0,
             1 => rng.below(unsynced.len() as u64 + 1) as usize,
@@ -189,8 +194,12 @@ fn tear(log: &mut Vec<u8>, synced: usize, rng: &mut Rng) {
     if rng.one_in(3) {
         log.truncate(synced + rng.below((length - synced) as u64 + 1) as usize);
     }
-    if rng.one_in(3) {
-        log.resize(log.len() + rng.below(100_000) as usize, 0);
+    fill(log, rng);
+}
+
+fn fill(log: &mut Vec<u8>, rng: &mut Rng) {
+    if rng.one_in(2) {
+        log.resize(log.len() + rng.below(ZEROS_BYTES) as usize, 0);
     }
 }
 
@@ -225,6 +234,7 @@ fn what_is_wrong_with_the_synced_part_is_refused() {
         let history = History::new(&mut rng, false);
         for damage in 0..5 * CUTS {
             let mut files = history.files(&mut rng);
+            files.iter_mut().for_each(|(log, _)| fill(log, &mut rng));
             let (log, synced) = &mut files[0];
             let place = rng.below(*synced as u64) as usize;
             let page = place / PAGE_BYTES * PAGE_BYTES;

@@ -1,7 +1,8 @@
-//! A lower bound for the length of the log, written to a file beside it from time to time.
+//! A lower bound for the log, written to two files beside it from time to time: its newest file, and its synced writes.
 //!
 //! RocksDB knows the length of the finished files of its log, but not of the newest one. Without this bound, a start
-//! could not distinguish a newest file that was removed or emptied from one that was never written.
+//! could not distinguish a newest file that was removed or emptied from one that was never written. A length would
+//! prove nothing, because the file ends in zeros (D21). Only the notes of earlier releases have one.
 
 use std::fs::{self, File};
 use std::io;
@@ -17,6 +18,8 @@ use crate::reach::Reach;
 const FILE: &str = "REACH_WAL";
 /// The note's name in directories of earlier releases.
 const EARLIER_FILE: &str = "LOG_REACH";
+/// This note has a sequence number in place of a length. It is never forgotten, because no start cuts a synced write.
+const SYNCED_FILE: &str = "REACH_SYNCED";
 
 /// After so many writes that waited for the disk the note is written anew.
 const WRITES_BETWEEN: u64 = 1_024;
@@ -29,25 +32,33 @@ pub(crate) struct ReachNotes {
 }
 
 impl ReachNotes {
-    /// A write is on disk.
-    pub(crate) fn synced(&self, directory: &Path) {
+    /// A write is on disk, and with it the log up to a sequence number.
+    pub(crate) fn synced(&self, directory: &Path, synced_to: u64) {
         let writes = self.writes.fetch_add(1, Ordering::Relaxed) + 1;
         if !writes.is_power_of_two() && !writes.is_multiple_of(WRITES_BETWEEN) {
             return;
         }
         if let Some(_alone) = self.in_progress.try_lock() {
             // A full disk or a file that is just replaced: the note before this one still holds.
-            let _outcome = note(directory);
+            let _outcome = note(directory, synced_to);
         }
     }
 }
 
-fn note(directory: &Path) -> io::Result<()> {
+fn note(directory: &Path, synced_to: u64) -> io::Result<()> {
+    Reach { number: 0, bytes: synced_to }.write(&directory.join(SYNCED_FILE))?;
     let Some((number, path)) = Log::find(directory)?.files.pop() else { return Ok(()) };
-    let file = File::open(path)?;
-    let bytes = file.metadata()?.len();
-    file.sync_data()?;
-    Reach { number, bytes }.write(&directory.join(FILE))
+    // The file may be new, and must be on disk before a note that names it.
+    File::open(path)?.sync_data()?;
+    Reach { number, bytes: 0 }.write(&directory.join(FILE))
+}
+
+/// Whether the log and the tables, which are complete up to a sequence number, lack writes that were on disk.
+pub(super) fn missing_writes(directory: &Path, log: &Log, complete_to: u64) -> Option<String> {
+    let synced_to = Reach::read(&directory.join(SYNCED_FILE))?.bytes;
+    let path = log.files.last()?.1.display();
+    (complete_to < synced_to)
+        .then(|| format!("{path} ends at sequence number {complete_to}, and had {synced_to} or more on disk"))
 }
 
 /// What is missing at the end of the log, as far as the note tells. One that a power cut left unreadable tells nothing.

@@ -30,6 +30,8 @@ pub(super) enum End {
 pub(super) struct Scan {
     /// Bytes in front of the next block.
     place: u64,
+    /// Bytes up to the last one that is not zero.
+    data_end: u64,
     /// Where the file begins that is read.
     file: u64,
     /// The write whose parts come just now.
@@ -55,6 +57,16 @@ impl Scan {
         self.place
     }
 
+    /// The place behind which the log has only zeros.
+    pub(super) fn data_end(&self) -> u64 {
+        self.data_end
+    }
+
+    /// Up to which sequence number, included, nothing is missing.
+    pub(super) fn complete_to(&self) -> u64 {
+        self.complete_to
+    }
+
     /// Takes the next block of a file. All but a file's last one are full.
     pub(super) fn block(&mut self, block: &[u8]) {
         let mut at = 0;
@@ -70,6 +82,9 @@ impl Scan {
                 break;
             }
         }
+        if let Some(last) = block.iter().rposition(|byte| *byte != 0) {
+            self.data_end = self.place + last as u64 + 1;
+        }
         self.place += block.len() as u64;
     }
 
@@ -81,8 +96,8 @@ impl Scan {
         self.file = self.place;
     }
 
-    pub(super) fn end(self) -> End {
-        let unfinished = self.gap.map(|gap| End::Unfinished { place: gap.place });
+    pub(super) fn end(&self) -> End {
+        let unfinished = self.gap.as_ref().map(|gap| End::Unfinished { place: gap.place });
         self.damage.or(unfinished).unwrap_or(End::Sound)
     }
 
@@ -133,10 +148,11 @@ impl Scan {
     /// What stands at a place of a block is no sound record.
     fn break_off(&mut self, block: &[u8], at: usize) {
         let place = self.place + at as u64;
-        if self.gap.is_none() && has_flipped_bit(block, at) {
+        let begins = self.open.take().map_or(place, |open| open.place);
+        // Behind a gap a value may look like a record. But the zeros at one file's end hide no file's first write.
+        if (self.gap.is_none() || begins == self.file) && has_flipped_bit(block, at) {
             self.damage.get_or_insert(End::Damaged { place, what: "a bit of a record has changed" });
         }
-        let begins = self.open.take().map_or(place, |open| open.place);
         self.begin_gap(begins);
     }
 
@@ -233,6 +249,8 @@ impl Gap {
 
 #[cfg(test)]
 mod tests {
+    use engine::conformance::sample::noise;
+
     use super::*;
     use crate::records::append;
 
@@ -404,6 +422,37 @@ mod tests {
         log.bytes[last + 5] ^= 0x40;
         log.bytes[last + 50] ^= 0x01;
         assert!(is_damaged(log.end()), "its data");
+    }
+
+    #[test]
+    fn a_flipped_bit_is_damage_in_the_first_write_behind_a_file_with_zeros() {
+        for bytes in [100, 40_000] {
+            let log = Log::begun(true);
+            let first = [&log.bytes[..], &[0; 100_000]].concat();
+            let mut second = Log { bytes: Vec::new(), ..log }.written(bytes).bytes;
+            second.extend([0; 100_000]);
+            assert!(matches!(end(&[&first, &second]), End::Unfinished { place } if place > first.len() as u64));
+            second[bytes] ^= 0x10;
+            assert!(is_damaged(end(&[&first, &second])), "{bytes} bytes");
+        }
+    }
+
+    /// A write over zeros changes no length, so only its sectors tell whether it is whole.
+    #[test]
+    fn any_subset_of_the_sectors_of_the_last_write_is_an_unfinished_write() {
+        for seed in 0..4 {
+            let mut log = Log::begun(true);
+            log.write(3, &noise(seed, 3_000 + 100 * seed as usize), true);
+            let (first, length) = (log.places[3], log.bytes.len());
+            let sectors = first / 512..length.div_ceil(512);
+            for lost in 1_u32..1 << sectors.len() {
+                let mut torn = [&log.bytes[..], &[0; 5_000]].concat();
+                for (_, sector) in sectors.clone().enumerate().filter(|(bit, _)| lost & 1 << bit != 0) {
+                    torn[first.max(512 * sector)..512 * (sector + 1)].fill(0);
+                }
+                assert_eq!(end(&[&torn]), log.unfinished_at(3), "seed {seed}, sectors {lost:b}");
+            }
+        }
     }
 
     /// Their clean-ups alone are not synced, and each other write is before the next begins.
