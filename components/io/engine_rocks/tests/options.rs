@@ -99,8 +99,8 @@ fn the_state_engine_runs_with_its_options_in_every_column_family() {
                 ("block_size", "16384"),
                 ("cache_index_and_filter_blocks", "true"),
                 ("filter_policy", "bloomfilter"),
-                ("index_type", "kTwoLevelIndexSearch"),
-                ("partition_filters", "true"),
+                ("index_type", "kBinarySearch"),
+                ("partition_filters", "false"),
                 ("pin_top_level_index_and_filter", "true"),
             ],
         );

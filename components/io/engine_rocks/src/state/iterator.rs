@@ -1,7 +1,11 @@
 //! Iterators over one column family.
 
-use engine::{Result, StateIterator};
+use std::mem::ManuallyDrop;
 
+use engine::{IterRange, Result, StateIterator};
+use rocksdb::ColumnFamily;
+
+use super::kept::{Keeper, Kind};
 use super::options;
 use super::raw::{Move, RawIterator};
 use crate::perf::{self, Counter};
@@ -45,11 +49,35 @@ impl StateIterator for NoKeys {
 
 /// RocksDB's iterator behind the engine's trait.
 pub(super) struct RocksIterator<'a> {
-    pub(super) key_only: bool,
-    pub(super) iter: RawIterator<'a>,
+    key_only: bool,
+    /// Taken by `drop` alone.
+    iter: ManuallyDrop<RawIterator<'a>>,
+    /// The keeper that has given `iter`.
+    keeper: Option<(&'a Keeper, Kind)>,
 }
 
-impl RocksIterator<'_> {
+impl Drop for RocksIterator<'_> {
+    fn drop(&mut self) {
+        // SAFETY: the field is not used again.
+        let iter = unsafe { ManuallyDrop::take(&mut self.iter) };
+        if let Some((keeper, kind)) = self.keeper.filter(|_| !iter.has_failed()) {
+            // SAFETY: `kept` has taken the iterator from this keeper.
+            unsafe { keeper.keep(kind, iter) };
+        }
+    }
+}
+
+impl<'a> RocksIterator<'a> {
+    pub(super) fn new(key_only: bool, iter: RawIterator<'a>) -> Self {
+        Self { key_only, iter: ManuallyDrop::new(iter), keeper: None }
+    }
+
+    /// An iterator for one row, which goes back to its keeper.
+    pub(super) fn kept(keeper: &'a Keeper, kind: Kind, family: &ColumnFamily, wanted: IterRange) -> Self {
+        let key_only = wanted.key_only;
+        Self { key_only, iter: ManuallyDrop::new(keeper.take(kind, family, wanted)), keeper: Some((keeper, kind)) }
+    }
+
     /// Moves backwards. A move over [many dead entries](options::MEMTABLE_DEAD_ENTRIES) of memtables is repeated
     /// forwards, so that RocksDB sees them, and flushes the memtable.
     fn go_back(&mut self, to: Move<'_>) -> Result<bool> {

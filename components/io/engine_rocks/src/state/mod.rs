@@ -1,13 +1,15 @@
 //! The state engine: one RocksDB with four or five column families, no write-ahead log, atomic flush (D2).
 //!
-//! Reading order: [`options`], this file, [`shape`], [`compression`], [`pace`], [`batch`], [`files`], [`blobs`], then
-//! [`snapshot`] and [`iterator`], [`sst`] and [`reader`].
+//! Reading order: [`options`], this file, [`shape`], [`compression`], [`filters`], [`pace`], [`batch`], [`files`],
+//! [`blobs`], then [`snapshot`], [`kept`] and [`iterator`], [`sst`] and [`reader`].
 
 mod batch;
 mod blobs;
 mod compression;
 mod files;
+mod filters;
 mod iterator;
+mod kept;
 pub(crate) mod options;
 mod pace;
 mod raw;
@@ -34,6 +36,7 @@ use types::{KeyRange, Round};
 use self::blobs::{BlobFiles, Collector};
 use self::compression::Compressions;
 use self::files::FileList;
+use self::filters::Filters;
 use self::iterator::{NoKeys, RocksIterator};
 pub use self::options::Keys;
 use self::pace::Pace;
@@ -81,6 +84,7 @@ pub struct RocksStateEngine {
     collector: Collector,
     shapes: Mutex<Shapes>,
     compressions: Mutex<Compressions>,
+    filters: Mutex<Filters>,
     pace: Pace,
     logger: Logger,
 }
@@ -112,7 +116,8 @@ impl RocksStateEngine {
         }
         let options = options::database(config, path, &logger);
         fail_point!("state-claimed");
-        let db = DB::open_cf_descriptors(&options, path, options::families(keys, format, config))
+        let filters = Filters::at_start(path, config);
+        let db = DB::open_cf_descriptors(&options, path, options::families(keys, format, filters, config))
             .map_err(|error| Engine::State.open_error(path, error))?;
         fail_point!("state-opened");
         let db = Arc::new(db.into());
@@ -135,6 +140,7 @@ impl RocksStateEngine {
             collector: Collector::default(),
             shapes: Mutex::default(),
             compressions: Mutex::default(),
+            filters: Mutex::new(filters),
             pace: Pace::default(),
             logger,
         };
@@ -219,7 +225,7 @@ impl StateRead for RocksStateEngine {
     fn iter(&self, of: Family, range: IterRange) -> Result<Box<dyn StateIterator + '_>> {
         user_read(of);
         let Some(family) = self.db.cf_handle(of.name()) else { return Ok(Box::new(NoKeys)) };
-        Ok(Box::new(RocksIterator { key_only: range.key_only, iter: RawIterator::new(&self.db, family, range) }))
+        Ok(Box::new(RocksIterator::new(range.key_only, RawIterator::new(&self.db, family, range))))
     }
 }
 
@@ -276,7 +282,7 @@ impl StateEngine for RocksStateEngine {
             self.note_ends()?;
         }
         let ingested = files::ingest(&self.db, files, || self.flush());
-        self.snapshots.release_outdated();
+        self.snapshots.retire();
         ingested.map(drop)
     }
 
@@ -298,6 +304,8 @@ impl StateEngine for RocksStateEngine {
     }
 
     fn adapt(&self) {
+        self.snapshots.retire();
+        self.filters.lock().adapt(&self.db, &self.config, &self.logger);
         self.shapes.lock().note_written(self.options.get_ticker_count(Ticker::BytesWritten), &self.config);
         self.shapes.lock().adapt(&self.db, &self.config, &self.logger);
         let is_low_on_space = self.shapes.lock().is_low_on_space;

@@ -12,6 +12,7 @@ use rocksdb::{
 use slog::Logger;
 use types::ColumnFamily;
 
+use super::filters::Filters;
 use super::{FAMILIES, blobs, pace};
 use crate::config::StateEngineConfig;
 use crate::format::EXPIRY_FORMAT;
@@ -97,10 +98,15 @@ fn cache(bytes: u64) -> Cache {
 }
 
 /// The column families of a format, each with options of its own; they share one block cache.
-pub(crate) fn families(keys: Keys, format: u8, config: &StateEngineConfig) -> Vec<ColumnFamilyDescriptor> {
+pub(crate) fn families(
+    keys: Keys,
+    format: u8,
+    filters: Filters,
+    config: &StateEngineConfig,
+) -> Vec<ColumnFamilyDescriptor> {
     let cache = cache(config.block_cache_bytes);
     let descriptor = |of: Family| {
-        let mut options = family(base(keys, of), config, &cache);
+        let mut options = family(base(keys, of), filters, config, &cache);
         if of == blobs::FAMILY {
             blobs::set_options(&mut options, format, config, &cache);
         }
@@ -137,13 +143,13 @@ fn without_version(key: &[u8]) -> &[u8] {
     &key[..key.len().saturating_sub(VERSION_BYTES)]
 }
 
-fn family(base: Options, config: &StateEngineConfig, cache: &Cache) -> Options {
+fn family(base: Options, filters: Filters, config: &StateEngineConfig, cache: &Cache) -> Options {
     let mut table = options::table(config.block_bytes, cache);
     table.set_bloom_filter(FILTER_BITS_PER_KEY, false);
-    // A read then takes a small piece of a file's filter and index into the cache. In one piece they would push data
-    // out of it.
-    table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
-    table.set_partition_filters(true);
+    if filters == Filters::Partitioned {
+        table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+        table.set_partition_filters(true);
+    }
     table.set_pin_top_level_index_and_filter(true);
     table.set_block_restart_interval(RESTART_INTERVAL);
     let bounded = options::with(base, &format!("memtable_max_range_deletions={MEMTABLE_RANGE_DELETIONS}"));
@@ -161,7 +167,7 @@ fn family(base: Options, config: &StateEngineConfig, cache: &Cache) -> Options {
 /// Options of a file that is written to be ingested: it lands in the last level more often than not.
 pub(crate) fn file(keys: Keys, of: Family, config: &StateEngineConfig) -> Options {
     let cache = Cache::new_lru_cache(0);
-    let mut options = family(base(keys, of), config, &cache);
+    let mut options = family(base(keys, of), Filters::Partitioned, config, &cache);
     options.set_compression_type(options::compression_type(config.bottommost_compression));
     options.set_compression_per_level(&[]);
     options
@@ -260,18 +266,25 @@ mod tests {
 
     /// All else that a read brings into the cache pushes data out of it.
     #[test]
-    fn a_read_takes_little_of_filters_and_indexes_into_the_cache() {
+    fn a_read_of_much_data_takes_little_of_filters_and_indexes_into_the_cache() {
         let directory = tempfile::tempdir().unwrap();
-        let engine = open(directory.path());
+        let read = || {
+            let engine = open(directory.path());
+            assert!(engine.get(ColumnFamily::Default.into(), b"050000").unwrap().is_some());
+            let taken = [Ticker::BlockCacheFilterBytesInsert, Ticker::BlockCacheIndexBytesInsert];
+            (taken.map(|bytes| engine.options.get_ticker_count(bytes)), engine)
+        };
+        // The engine opens empty, and outgrows this cache while it runs.
+        let config = StateEngineConfig { block_cache_bytes: 64 << 10, ..StateEngineConfig::default() };
+        let engine = RocksStateEngine::open(directory.path(), &config, Logger::root(Discard, o!())).unwrap();
         let mut batch = StateBatch::default();
-        (0..100_000).for_each(|number| batch.put(ColumnFamily::Default, format!("{number:06}"), "value"));
+        (0..100_000).for_each(|number| batch.put(ColumnFamily::Default, format!("{number:06}"), noise(number, 16)));
         engine.write(&batch).unwrap();
+        engine.flush().unwrap();
+        engine.adapt();
         engine.compact(&KeyRange::all());
         drop(engine);
-        let engine = open(directory.path());
-        assert!(engine.get(ColumnFamily::Default.into(), b"050000").unwrap().is_some());
-        let taken = [Ticker::BlockCacheFilterBytesInsert, Ticker::BlockCacheIndexBytesInsert];
-        let taken = taken.map(|bytes| engine.options.get_ticker_count(bytes));
+        let (taken, engine) = read();
         assert!(taken[0] > 0 && taken[1] > 0);
         assert!(taken[0] + taken[1] < 32 << 10, "a filter of 125,000 bytes, and an index: {taken:?}");
         let first = engine.statistics();
@@ -279,6 +292,10 @@ mod tests {
         engine.get(ColumnFamily::Default.into(), b"050000").unwrap();
         let second = engine.statistics();
         assert!(second.cache_hits > first.cache_hits && second.cache_misses == first.cache_misses, "{second:?}");
+
+        engine.compact(&KeyRange::all());
+        drop(engine);
+        assert!(read().0[0] >= 125_000, "beside a large cache the filter is whole");
     }
 
     #[test]
@@ -365,7 +382,7 @@ mod tests {
         let is_held = Arc::clone(&holds);
         let released = Mutex::new(released);
         let config = StateEngineConfig::default();
-        let mut options = family(Options::default(), &config, &Cache::new_lru_cache(1 << 20));
+        let mut options = family(Options::default(), Filters::Partitioned, &config, &Cache::new_lru_cache(1 << 20));
         options.set_compaction_filter("holds", move |_, key: &[u8], _: &[u8]| {
             if is_held.load(Ordering::Acquire) {
                 let _ = seen.send(key.to_vec());

@@ -88,12 +88,15 @@ impl Drop for RawSnapshot {
 
 /// The keys of one column family in a range. RocksDB keeps the iterator within its bounds.
 pub(super) struct RawIterator<'a> {
-    /// Destroyed by `drop` alone. It borrows from the database, and from `options`, which borrow the keys of `_range`.
+    /// Destroyed by `drop` alone. It borrows from the database, and from `options`, which borrow the keys of `range`.
     iter: *mut ffi::rocksdb_iterator_t,
     options: *mut ffi::rocksdb_readoptions_t,
     /// The key on which `iter` stands, because each question to RocksDB costs two calls. Valid only until `iter` moves.
     key: Option<*const [u8]>,
-    _range: KeyRange,
+    range: KeyRange,
+    /// RocksDB lets an iterator change its upper bound alone. So that of one row has no lower bound, and `go` keeps it.
+    is_one_row: bool,
+    has_failed: bool,
     _db: PhantomData<&'a DB>,
 }
 
@@ -129,23 +132,34 @@ impl<'a> RawIterator<'a> {
             ffi::rocksdb_readoptions_set_allow_unprepared_value(options, (key_only || skip_blobs).into());
             ffi::rocksdb_readoptions_set_fill_cache(options, (!skip_cache).into());
             ffi::rocksdb_readoptions_set_max_skippable_internal_keys(options, max_dead);
-            if !range.start.is_empty() {
+            if !range.start.is_empty() && !is_one_row {
                 ffi::rocksdb_readoptions_set_iterate_lower_bound(
                     options,
                     range.start.as_ptr().cast(),
                     range.start.len(),
                 );
             }
-            // RocksDB does not say what reversed bounds mean: an empty range begins and ends at one key.
-            if let Some(end) = range.end_bound().map(|end| end.max(&range.start[..])) {
-                ffi::rocksdb_readoptions_set_iterate_upper_bound(options, end.as_ptr().cast(), end.len());
-            }
+            set_upper_bound(options, &range);
             if let Some(snapshot) = snapshot {
                 ffi::rocksdb_readoptions_set_snapshot(options, snapshot.snapshot);
             }
             let iter = ffi::rocksdb_create_iterator_cf(db.as_raw_ptr(), options, family.inner());
-            Self { iter, options, key: None, _range: range, _db: PhantomData }
+            Self { iter, options, key: None, range, is_one_row, has_failed: false, _db: PhantomData }
         }
+    }
+
+    /// The iterator of one row, for another row. Both ranges have an end.
+    pub(super) fn for_row(mut self, range: KeyRange) -> Self {
+        assert!(self.is_one_row && !self.range.end.is_empty() && !range.end.is_empty(), "only a bound can change");
+        // SAFETY: the options live, and so do the range's keys. The iterator reads the bound at its next move, which
+        // must be a seek.
+        unsafe { set_upper_bound(self.options, &range) };
+        (self.range, self.key) = (range, None);
+        self
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        self.has_failed
     }
 
     /// Returns whether the iterator stands on a key afterwards.
@@ -153,6 +167,11 @@ impl<'a> RawIterator<'a> {
     pub(super) fn go(&mut self, to: Move<'_>) -> Result<bool> {
         let was_on_key = self.key.take().is_some();
         assert!(was_on_key || !matches!(to, Move::Next | Move::Previous), "{ON_KEY}");
+        let to = match to {
+            Move::First if self.is_one_row => Move::AtOrAfter(&self.range.start),
+            Move::AtOrAfter(key) if self.is_one_row => Move::AtOrAfter(key.max(&self.range.start)),
+            to => to,
+        };
         // SAFETY: the iterator lives, copies a sought key, and takes a step only from a key.
         unsafe {
             match to {
@@ -167,6 +186,7 @@ impl<'a> RawIterator<'a> {
                 // RocksDB stops both at an end and at an error; only its status tells which.
                 let mut error = std::ptr::null_mut();
                 ffi::rocksdb_iter_get_error(self.iter, &raw mut error);
+                self.has_failed |= !error.is_null();
                 return checked(error).map(|()| false);
             }
             let mut length = 0;
@@ -202,6 +222,16 @@ impl Drop for RawIterator<'_> {
             ffi::rocksdb_iter_destroy(self.iter);
             ffi::rocksdb_readoptions_destroy(self.options);
         }
+    }
+}
+
+/// # Safety
+/// The options live, and the range's keys stay for as long as an iterator with these options moves.
+unsafe fn set_upper_bound(options: *mut ffi::rocksdb_readoptions_t, range: &KeyRange) {
+    // RocksDB does not say what reversed bounds mean: an empty range begins and ends at one key.
+    if let Some(end) = range.end_bound().map(|end| end.max(&range.start[..])) {
+        // SAFETY: the caller's promise.
+        unsafe { ffi::rocksdb_readoptions_set_iterate_upper_bound(options, end.as_ptr().cast(), end.len()) };
     }
 }
 

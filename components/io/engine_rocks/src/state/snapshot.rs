@@ -5,6 +5,7 @@
 //! one.
 
 use std::cell::RefCell;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -12,6 +13,7 @@ use engine::{Family, IterRange, Result, StateIterator, StateRead};
 use parking_lot::Mutex;
 
 use super::iterator::{NoKeys, RocksIterator};
+use super::kept::{Keeper, Kind};
 use super::raw::RawSnapshot;
 use super::user_read;
 use crate::database::Database;
@@ -37,7 +39,14 @@ impl Last {
 
 /// The newest snapshot of an engine, until the next write. So it keeps no old value from a compaction.
 #[derive(Default)]
-pub(super) struct SharedSnapshot(Mutex<Option<Arc<RocksSnapshot>>>);
+pub(super) struct SharedSnapshot(Mutex<Snapshots>);
+
+#[derive(Default)]
+struct Snapshots {
+    newest: Option<Arc<RocksSnapshot>>,
+    /// All that may keep iterators.
+    keepers: Vec<Weak<RocksSnapshot>>,
+}
 
 impl SharedSnapshot {
     /// A snapshot with all writes that are visible now. A thread takes the lock only for its first call after a write.
@@ -46,11 +55,17 @@ impl SharedSnapshot {
         if let Some(snapshot) = last.filter(|snapshot| snapshot.is_current()) {
             return snapshot;
         }
-        let mut newest = self.0.lock();
+        let mut snapshots = self.0.lock();
+        let Snapshots { newest, keepers } = &mut *snapshots;
         let outdated = newest.take_if(|snapshot| !snapshot.is_current());
         // Under the lock: a write that the snapshot lacks has not called `release_outdated` yet.
-        let snapshot = Arc::clone(newest.get_or_insert_with(|| Arc::new(RocksSnapshot::new(db))));
-        drop(newest);
+        let snapshot = Arc::clone(newest.get_or_insert_with(|| {
+            let snapshot = Arc::new(RocksSnapshot::new(db));
+            keepers.retain(|keeper| keeper.strong_count() > 0);
+            keepers.push(Arc::downgrade(&snapshot));
+            snapshot
+        }));
+        drop(snapshots);
         drop(outdated);
         // The destructors of a thread that ends remember nothing.
         let _ =
@@ -60,42 +75,58 @@ impl SharedSnapshot {
 
     /// Must follow each change of the data. The snapshot then lives only as long as its readers.
     pub(super) fn release_outdated(&self) {
-        let outdated = self.0.lock().take_if(|snapshot| !snapshot.is_current());
+        let outdated = self.0.lock().newest.take_if(|snapshot| !snapshot.is_current());
         // Outside of the lock, because the release waits for RocksDB's mutex.
         drop(outdated);
+    }
+
+    /// Ends the sharing of all snapshots so far, and their kept iterators. Those would hold memtables and deleted files
+    /// of an idle store for ever, and miss a file whose ingest has not raised the sequence number.
+    pub(super) fn retire(&self) {
+        let mut snapshots = self.0.lock();
+        let all = Vec::from_iter(snapshots.keepers.drain(..).filter_map(|keeper| keeper.upgrade()));
+        // Under the lock: a second caller finds no snapshot, and must not return before this.
+        all.iter().for_each(|snapshot| snapshot.is_retired.store(true, Ordering::Release));
+        snapshots.newest = None;
+        drop(snapshots);
+        all.iter().for_each(|snapshot| snapshot.keeper.release());
     }
 }
 
 /// Everything as it was at one moment.
 pub(super) struct RocksSnapshot {
-    snapshot: RawSnapshot,
+    keeper: Keeper,
     sequence_number: u64,
+    is_retired: AtomicBool,
 }
 
 impl RocksSnapshot {
     fn new(db: &Arc<Database>) -> Self {
         let snapshot = RawSnapshot::new(db);
-        Self { sequence_number: snapshot.sequence_number(), snapshot }
+        Self { sequence_number: snapshot.sequence_number(), keeper: Keeper::new(snapshot), is_retired: false.into() }
     }
 
     /// Asks RocksDB, and no counter of ours: a get can see a batch before the call that writes the batch has returned.
-    /// An ingested file either raises the number, or is visible in all snapshots.
     fn is_current(&self) -> bool {
-        self.sequence_number == self.snapshot.db().latest_sequence_number()
+        self.sequence_number == self.keeper.snapshot.db().latest_sequence_number()
+            && !self.is_retired.load(Ordering::Acquire)
     }
 }
 
 impl StateRead for RocksSnapshot {
     fn get(&self, of: Family, key: &[u8]) -> Result<Option<Bytes>> {
         user_read(of);
-        let Some(family) = self.snapshot.db().cf_handle(of.name()) else { return Ok(None) };
-        self.snapshot.get(family, key)
+        let Some(family) = self.keeper.snapshot.db().cf_handle(of.name()) else { return Ok(None) };
+        self.keeper.snapshot.get(family, key)
     }
 
     fn iter(&self, of: Family, range: IterRange) -> Result<Box<dyn StateIterator + '_>> {
         user_read(of);
-        let Some(family) = self.snapshot.db().cf_handle(of.name()) else { return Ok(Box::new(NoKeys)) };
-        Ok(Box::new(RocksIterator { key_only: range.key_only, iter: self.snapshot.iter(family, range) }))
+        let Some(family) = self.keeper.snapshot.db().cf_handle(of.name()) else { return Ok(Box::new(NoKeys)) };
+        Ok(Box::new(match Kind::of(of, &range) {
+            Some(kind) => RocksIterator::kept(&self.keeper, kind, family, range),
+            None => RocksIterator::new(range.key_only, self.keeper.snapshot.iter(family, range)),
+        }))
     }
 }
 
@@ -105,10 +136,11 @@ mod tests {
 
     use std::path::Path;
 
-    use engine::{IngestFile, StateBatch, StateEngine};
+    use engine::{EngineError, IngestFile, StateBatch, StateEngine};
     use rocksdb::properties;
+    use rocksdb::statistics::Ticker;
     use slog::{Discard, Logger, o};
-    use types::ColumnFamily;
+    use types::{ColumnFamily, KeyRange};
 
     use super::super::{RocksStateEngine, family, options};
     use super::*;
@@ -181,6 +213,55 @@ mod tests {
             assert_eq!(open_snapshots(&engine), 0);
             assert_eq!(value(&*engine.snapshot()), written);
         }
+    }
+
+    fn row(read: &dyn StateRead, start: &str, end: &str, max_dead: u64) -> Result<String> {
+        let range = KeyRange::new(start.to_owned(), end.to_owned());
+        let mut iter = read.iter(DATA, IterRange { is_one_row: true, max_dead, ..IterRange::new(range) })?;
+        let mut keys = Vec::new();
+        let mut is_on_key = iter.seek_to_first()?;
+        while is_on_key {
+            keys.push(String::from_utf8_lossy(iter.key()).into_owned());
+            is_on_key = iter.next()?;
+        }
+        Ok(keys.join(" "))
+    }
+
+    #[test]
+    fn a_thousand_rows_take_one_iterator_of_each_kind_until_the_upkeep() {
+        let directory = tempfile::tempdir().unwrap();
+        let engine = open(directory.path(), "state");
+        let count = |ticker| engine.options.get_ticker_count(ticker);
+        let open_iterators = || count(Ticker::NoIteratorCreated) - count(Ticker::NoIteratorDeleted);
+        let mut batch = StateBatch::default();
+        ["a1", "a2", "b1", "d1"].into_iter().for_each(|key| batch.put(DATA, key, "value"));
+        (0..100).for_each(|number| batch.delete(DATA, format!("c{number:02}")));
+        engine.write(&batch).unwrap();
+        let snapshot = engine.snapshot();
+        let before = count(Ticker::NoIteratorCreated);
+        for _ in 0..250 {
+            // The dead keys behind `b` do not count: each row has its own bound.
+            let rows = [("d", "e"), ("a2", "b"), ("b", "c"), ("a", "b")];
+            assert_eq!(rows.map(|(start, end)| row(&*snapshot, start, end, 10).unwrap()), ["d1", "a2", "b1", "a1 a2"]);
+        }
+        assert_eq!(row(&*snapshot, "c", "d", 0).unwrap(), "");
+        assert_eq!((count(Ticker::NoIteratorCreated) - before, open_iterators()), (2, 2));
+        assert!(matches!(row(&*snapshot, "c", "d", 10), Err(EngineError::Unfinished)));
+        assert_eq!(open_iterators(), 1, "an iterator that has failed is not kept");
+
+        put(&engine, "newer");
+        engine.adapt();
+        assert_eq!((row(&*snapshot, "b", "c", 0).unwrap().as_str(), open_iterators()), ("b1", 0));
+    }
+
+    /// An ingest without an open snapshot keeps the sequence number, and a snapshot may begin during the ingest.
+    #[test]
+    fn a_retired_snapshot_is_not_shared_even_while_it_has_readers() {
+        let directory = tempfile::tempdir().unwrap();
+        let engine = open(directory.path(), "state");
+        let before = engine.snapshots.get(&engine.db);
+        engine.ingest(&[]).unwrap();
+        assert!(!Arc::ptr_eq(&before, &engine.snapshots.get(&engine.db)));
     }
 
     #[test]
