@@ -110,7 +110,7 @@ settings! {
     "schedule.max-snapshot-count" => max_snapshot_count: u64 = 64, number(1..=4096);
     /// A store with that many peers that have not caught up gets no more.
     "schedule.max-pending-peer-count" => max_pending_peer_count: u64 = 64, number(1..=1 << 20);
-    /// How many peers a store gets in a minute, and how many it loses. Small regions count a fifth.
+    /// How many peers a store gets in a minute, and how many it loses. A small region counts less.
     "schedule.store-limit" => store_limit: u64 = 15, number(1..=1 << 20);
     /// A store whose disk is used to more than that, in percent, gets no more peers.
     "schedule.low-space-ratio" => low_space_percent: u64 = 80, percent();

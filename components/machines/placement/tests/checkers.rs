@@ -151,7 +151,7 @@ fn a_drain_says_what_it_waits_for() {
     let mut many = Bench::new(PlacementConfig::default(), 4);
     for id in 1..=40 {
         let mut large = region(id, &[1, 2, 3]);
-        large.approximate_bytes = 100 << 20;
+        large.approximate_bytes = 256 << 20;
         many.set(large);
     }
     many.leave(3, &[]);
@@ -393,7 +393,7 @@ fn a_store_gets_only_so_many_peers_a_minute() {
     let mut bench = Bench::new(PlacementConfig::default(), 4);
     for id in 1..=40 {
         let mut large = region(id, &[1, 2, 3]);
-        large.approximate_bytes = 100 << 20;
+        large.approximate_bytes = 256 << 20;
         bench.set(large);
     }
     bench.leave(3, &[]);
@@ -409,7 +409,9 @@ fn people_are_not_limited_but_count() {
     config.set("schedule.store-limit", "1").unwrap();
     let mut bench = Bench::new(config, 4);
     for id in 1..=5 {
-        bench.set(region(id, &[1, 2, 3]));
+        let mut large = region(id, &[1, 2, 3]);
+        large.approximate_bytes = 256 << 20;
+        bench.set(large);
     }
     for id in 1..=4 {
         bench.admin_request(id, &AdminRequest::MovePeer { from: 3.into(), to: 4.into() }).unwrap();

@@ -14,7 +14,7 @@ const ROUGH: Weather = Weather { loses_one_in: 5, delay_s: 8, auto_leave: true, 
 fn config() -> PlacementConfig {
     PlacementConfig {
         max_store_down_time: Duration::from_secs(120),
-        store_limit: 60,
+        store_limit: 15,
         replica_schedule_limit: 8,
         ..PlacementConfig::default()
     }
@@ -78,13 +78,13 @@ fn a_store_that_leaves_is_emptied() {
 #[test]
 fn a_store_is_not_flooded() {
     for seed in 0..5 {
-        let config = PlacementConfig { store_limit: 5, replica_schedule_limit: 64, ..config() };
+        let config = PlacementConfig { store_limit: 1, replica_schedule_limit: 64, ..config() };
         let mut model = Model::new(seed, config, FAIR, 4, 60);
         model.run(200);
         model.kill(1);
         let lasted = model.run_until_whole(3600);
-        // Each of the others gets 15 peers, five of them at once.
-        assert!(lasted > 120 + (15 - 5) * 60 / 5, "the limit makes it slow: {lasted} s");
+        // Each of the others gets 15 peers, four of them at once: each counts as a quarter.
+        assert!(lasted > 120 + (15 - 4) * 60 / 4, "the limit makes it slow: {lasted} s");
     }
 }
 

@@ -252,7 +252,7 @@ fn members_move_within_the_limits() {
         ("the store loses many peers", |bench| {
             configure(bench, "schedule.store-limit", "1");
             for id in 10..15 {
-                bench.set(region(id, &[3, 1, 2, 5]));
+                bench.set(sized(id, &[3, 1, 2, 5], 256));
                 bench.admin_request(id, &AdminRequest::RemovePeer { from: 3.into() }).ok();
             }
         }),

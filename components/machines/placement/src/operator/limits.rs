@@ -7,8 +7,8 @@ use types::{Instant, StoreId};
 use crate::config::UNLIMITED;
 use crate::table::StoreMap;
 
-/// Regions up to this size cost a fifth.
-const SMALL_REGION_BYTES: u64 = 20 << 20;
+/// The default size of a region. A smaller one costs its share of that, and at least a fifth.
+const FULL_REGION_BYTES: u64 = 256 << 20;
 
 /// How much may be saved up while nothing happens.
 const SAVED_UP: Duration = Duration::from_secs(60);
@@ -31,7 +31,8 @@ pub(crate) struct StoreLimits {
 
 fn cost(store_limit: u64, approximate_bytes: u64) -> Duration {
     let normal = Duration::from_secs(60) / u32::try_from(store_limit.max(1)).unwrap_or(u32::MAX);
-    if approximate_bytes <= SMALL_REGION_BYTES { normal / 5 } else { normal }
+    let thousandths = (approximate_bytes.min(FULL_REGION_BYTES) * 1000 / FULL_REGION_BYTES).max(200);
+    normal * thousandths as u32 / 1000
 }
 
 impl StoreLimits {
@@ -79,11 +80,13 @@ mod tests {
     }
 
     #[test]
-    fn a_minute_holds_the_rate_and_small_regions_cost_a_fifth() {
+    fn a_minute_holds_the_rate_and_small_regions_cost_their_share() {
         let mut limits = StoreLimits::default();
         assert_eq!(take_all(&mut limits, Instant::ORIGIN, LARGE), 15);
         assert_eq!(take_all(&mut limits, Instant::ORIGIN + Duration::from_secs(8), LARGE), 2);
         assert_eq!(take_all(&mut limits, Instant::ORIGIN + Duration::from_secs(3600), 1), 75, "no more is saved up");
+        let taken = [48, 128, 256].map(|mib| take_all(&mut StoreLimits::default(), Instant::ORIGIN, mib << 20));
+        assert_eq!(taken, [75, 30, 15], "the regions of a restore move as quickly as full ones, in bytes");
         assert!(limits.allows(Instant::ORIGIN, STORE, Charge::Remove, 15, LARGE), "removing is counted apart");
     }
 

@@ -158,6 +158,7 @@ fn few_copies_go_from_a_store_and_half_of_the_limit_is_for_repairs() {
 #[test]
 fn repairs_that_wait_for_a_limit_go_first() {
     let mut world = World::new(PlacementConfig { store_limit: 6, ..Default::default() }, 5, 30);
+    world.bench.regions.values_mut().for_each(|region| region.approximate_bytes = 256 << 20);
     world.bench.leave(3, &[]);
     world.run(MINUTE);
     assert!((12..30).contains(&(30 - world.replicas_on(3))), "{:?}", world.replicas());

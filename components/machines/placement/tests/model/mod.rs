@@ -563,7 +563,8 @@ impl Model {
                 }
             }
         }
-        let (limit, now) = (self.config.store_limit as usize, self.now_s);
+        // A region of 64 MiB counts as a quarter.
+        let (limit, now) = (4 * self.config.store_limit as usize, self.now_s);
         for (store, adds) in &mut self.adds {
             adds.retain(|at| at + 60 > now);
             // What was saved up, and what comes in meanwhile.
