@@ -320,8 +320,9 @@ impl Client {
         Ok(())
     }
 
-    /// Deletes all versions and locks of a range, region by region (T15). This is no transaction: snapshots lose the
-    /// keys too, and a transaction whose primary key is destroyed loses its unresolved writes elsewhere.
+    /// Deletes all versions and locks of a range, in several regions at a time (T15). This is no
+    /// transaction: snapshots lose the keys too, and a transaction whose primary key is destroyed loses its unresolved
+    /// writes elsewhere.
     ///
     /// # Errors
     /// When a region does not answer within the timeout. A part of the range may be gone then; call again.

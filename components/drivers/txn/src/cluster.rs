@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::{FutureExt, StreamExt};
+use futures::{FutureExt, StreamExt, TryStreamExt};
 use layer::slow::{Phase, during};
 use layer::{BoxFuture, Host, Retry, Target, in_parallel};
 use mvcc::{Answer, Command, Mvcc, Request, key};
@@ -320,20 +320,24 @@ impl ClusterSession {
         Ok((response::<C>(answer)?, rest.filter(|rest| !rest.is_empty())))
     }
 
-    /// Sends a command for each region's part of a plain range, one after the other, until `check` refuses a response.
+    /// Sends a command for each region's part of a plain range, to several at a time, until `check` refuses a response.
     pub async fn call_each_region<C: Command>(
         &self,
         range: KeyRange,
         build: Build<'_, KeyRange, C>,
         check: fn(C::Response) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let mut rest = Some(range).filter(|range| !range.is_empty());
-        while let Some(range) = rest {
-            let (response, beyond) = self.call_range::<C>(&range, Direction::Forward, build).await?;
-            check(response)?;
-            rest = beyond;
-        }
-        Ok(())
+        let calls = self.parts(range).await?.into_iter().map(|part| async move {
+            // The region may have split.
+            let mut rest = Some(part);
+            while let Some(range) = rest {
+                let (response, beyond) = self.call_range::<C>(&range, Direction::Forward, build).await?;
+                check(response)?;
+                rest = beyond;
+            }
+            Ok::<_, Error>(())
+        });
+        in_parallel(MAX_PARALLEL, calls.collect::<Vec<_>>().into_iter()).try_collect().await
     }
 
     /// Divides sorted keys into runs that fit one request each, by the regions as they are known. `bytes` weighs the

@@ -2,17 +2,20 @@
 
 use std::time::Duration;
 
+use futures::TryStreamExt;
+use layer::in_parallel;
 use proto::kvrpcpb::{LockInfo, ScanLockRequest};
 use types::{KeyRange, SafePoints, Timestamp, successor};
 
-use crate::cluster::{ClusterSession, Direction};
+use crate::cluster::{ClusterSession, Direction, MAX_PARALLEL};
 use crate::error::Error;
 use crate::page::{PageSize, lock_bytes};
 use crate::resolver::resolve_at;
 
 /// The lock of an async commit may list 256 KiB of keys.
 const FIRST_PAGE_LOCKS: usize = 32;
-/// A resolve-locks pass pauses after so many requests.
+/// A resolve-locks pass pauses after so many regions, and after so many requests to one region.
+const REGIONS_PER_PAUSE: usize = 64;
 const REQUESTS_PER_PAUSE: u64 = 64;
 
 /// Advances both safe points to `target`, or as far as the barriers allow. Returns the present safe points.
@@ -24,7 +27,19 @@ pub async fn resolve_locks(cluster: &ClusterSession, target: Timestamp, pause: D
     if points.txn <= points.gc {
         return Ok(points);
     }
-    let mut old_locks = OldLocks::new(cluster, KeyRange::all(), points.txn);
+    for (number, parts) in cluster.parts(KeyRange::all()).await?.chunks(REGIONS_PER_PAUSE).enumerate() {
+        if number > 0 {
+            cluster.host().sleep(pause).await;
+        }
+        let walks = Vec::from_iter(parts.iter().map(|part| resolve_in(cluster, part.clone(), points.txn, pause)));
+        in_parallel(MAX_PARALLEL, walks.into_iter()).try_collect::<()>().await?;
+    }
+    // Only now may GC delete the records of primary keys: no old lock is left that needs them.
+    Ok(advance(Timestamp::ZERO, points.txn).await?)
+}
+
+async fn resolve_in(cluster: &ClusterSession, range: KeyRange, at: Timestamp, pause: Duration) -> Result<(), Error> {
+    let mut old_locks = OldLocks::new(cluster, range, at);
     let mut requests = 0_u64;
     while let Some(locks) = old_locks.next(usize::MAX).await? {
         if let Some(live) = resolve_at(cluster, locks, Timestamp::ZERO, Timestamp::MAX).await?.first() {
@@ -35,8 +50,7 @@ pub async fn resolve_locks(cluster: &ClusterSession, target: Timestamp, pause: D
             cluster.host().sleep(pause).await;
         }
     }
-    // Only now may GC delete the records of primary keys: no old lock is left that needs them.
-    Ok(advance(Timestamp::ZERO, points.txn).await?)
+    Ok(())
 }
 
 /// The locks of a range whose transactions began at or before a timestamp, page by page.
