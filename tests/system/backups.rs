@@ -129,6 +129,36 @@ fn raw_keys_are_saved_under_load_and_restored_into_other_clusters() {
 }
 
 #[test]
+fn a_killed_backup_goes_on_at_its_first_timestamp() {
+    run(async {
+        let directory = tempfile::tempdir().unwrap();
+        let cluster = Cluster::start(ClusterShape::default().transactional().hosted()).await;
+        let rows = fill(&cluster, directory.path());
+        let path = directory.path().join("backup");
+        let folder = path.to_str().unwrap();
+        let words = ["backup", "create", folder, "--rate", "1MB", "--workers", "1"];
+        let mut first = cluster.start_ctl(&cluster.endpoints(), &words);
+        first.wait_for("that takes about");
+        let noted = async || fs::metadata(path.join("unfinished-000002.jsonl")).map_err(|error| error.to_string());
+        until("two regions are noted", noted).await;
+        first.signal(libc::SIGKILL);
+        assert!(!first.end().0.success(), "the kill has come too late");
+        cluster.ctl(&["put", "y-0007", "later"]).unwrap();
+
+        let (status, said) = refusal(&cluster, &["backup", "create", folder, "--prefix", "b"]);
+        assert!(status == 4 && said.contains("of another cluster or range"), "{said}");
+        let said = cluster.ctl(&["backup", "create", folder]).unwrap();
+        assert!(said.contains("this run finishes it") && said.contains("made and verified"), "{said}");
+        assert!(!path.join("unfinished-000000.jsonl").exists());
+        assert!(!cluster.ctl(&["hold", "--json"]).unwrap().contains("raftyard-backup-"), "no barrier stays");
+        drop(cluster);
+        for (_, lines) in restored(folder).await {
+            assert!(lines == rows);
+        }
+    });
+}
+
+#[test]
 fn an_export_that_cannot_begin_writes_the_line_that_an_import_refuses() {
     let is_marked = |words: &[&str]| {
         let (status, said) = program::run(&[&["ctl", "--pd", "127.0.0.1:0"], words].concat(), "");

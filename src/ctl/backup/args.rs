@@ -49,6 +49,16 @@ pub struct RestoreArgs {
     /// The most bytes that are written in a second, such as 100MB; 0 for no limit.
     #[arg(long, value_name = "SIZE", default_value = "0", value_parser = size)]
     pub rate: u64,
+    #[command(flatten)]
+    pub workers: WorkerArgs,
+}
+
+/// How much is copied at a time.
+#[derive(Clone, Copy, Debug, Args)]
+pub struct WorkerArgs {
+    /// The files that are in work at a time. Each takes about 40 MiB. Without it, one for each store, from 3 to 5.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=64))]
+    pub workers: Option<u8>,
 }
 
 /// The input of an import.
@@ -98,7 +108,7 @@ Text stands for its bytes in UTF-8, without escapes of ctl. The fields key_hex a
 /// What may be done with backups.
 #[derive(Clone, Debug, Subcommand)]
 pub enum BackupCommand {
-    /// Copy the cluster's keys into an empty folder, and verify the copy.
+    /// Copy the cluster's keys into an empty folder, and verify the copy. Finishes an interrupted backup.
     Create(CopyArgs),
     /// Back up a transactional cluster continuously, so that any second can be restored. Runs until it is stopped.
     Follow(FollowArgs),
@@ -129,9 +139,12 @@ pub struct CopyArgs {
     pub folder: FolderArgs,
     #[command(flatten)]
     pub range: RangeArgs,
-    /// The most bytes that are read in a second, such as 100MB; 0 for no limit.
-    #[arg(long, value_name = "SIZE", default_value_t = backup::DEFAULT_RATE, value_parser = size)]
-    pub rate: u64,
+    /// The most bytes that are read in a second, such as 100MB; 0 for no limit. Without it, 32 MiB for each three
+    /// stores.
+    #[arg(long, value_name = "SIZE", value_parser = size)]
+    pub rate: Option<u64>,
+    #[command(flatten)]
+    pub workers: WorkerArgs,
     #[command(flatten)]
     pub deletes: RangeDeleteArgs,
 }

@@ -37,6 +37,7 @@ impl Bulk<'_> {
         if was_open {
             return Err(CtlError::Usage(NO_KIND.to_owned()));
         }
+        self.set_speed(&args.copy, &mut base).await;
         tell_of_etcd_keys(self.admin, &cluster, &base.range).await;
         let FollowArgs { once, every: period, renew, keep, hold, .. } = *args;
         let options =

@@ -5,6 +5,7 @@ mod args;
 pub(super) mod etcd_port;
 mod generations;
 mod input;
+mod plan;
 mod progress;
 mod regions;
 mod sink;
@@ -19,7 +20,7 @@ use backup::{
     Backup, BackupError, BackupOptions, ClusterAccess, Contents, ExportOptions, Folder, Header, RestoreOptions, Run,
 };
 use client::admin::AdminClient;
-use folders::{Encrypted, Key, S3Options};
+use folders::{Encrypted, Key, S3Options, TemporaryFile};
 use runtime::clock::{SystemWallClock, WallClock, entropy_seed};
 use serde_json::{Value, json};
 use types::range::HexKey;
@@ -29,6 +30,7 @@ pub use self::args::{BackupCommand, BulkCommand};
 use self::args::{CopyArgs, FolderArgs, ImportArgs, RangeDeleteArgs, RestoreArgs};
 use self::generations::{span_fields, span_text, tell_times};
 use self::input::Input;
+use self::plan::{Census, Speed};
 use self::regions::ClusterRegions;
 pub use self::sink::{mark_export_at_sigterm, mark_failed_export};
 use super::args::{CtlArgs, CtlCommand};
@@ -148,18 +150,37 @@ impl Bulk<'_> {
     fn backup_options(&self, args: &CopyArgs) -> Result<BackupOptions, CtlError> {
         Ok(BackupOptions {
             range: self.saved_range(&args.range)?,
-            rate: limit(args.rate),
             allow_range_deletes: args.deletes.allow_range_deletes,
-            progress: None,
+            ..BackupOptions::default()
         })
+    }
+
+    async fn set_speed(&self, args: &CopyArgs, options: &mut BackupOptions) -> Speed {
+        let speed = Speed::of(self.admin, args.workers.workers).await;
+        options.workers = Some(speed.workers);
+        options.rate = limit(args.rate.unwrap_or(speed.rate));
+        speed
     }
 
     async fn create(&self, args: &CopyArgs) -> Result<(), CtlError> {
         let folder = open(&args.folder)?;
         let mut options = self.backup_options(args)?;
         let Connected { cluster, output, .. } = self.connect(ClusterKind::Raw).await?;
+        let speed = self.set_speed(args, &mut options).await;
+        // The question of a limited user would be refused, with a line in the audit log.
+        if !self.admin.is_caller_limited() {
+            match Census::of(self.admin, cluster.kind(), &options.range).await {
+                Ok(census) => {
+                    census.check(self.output.keys)?;
+                    hints::tell(&speed.of_backup(census.bytes, options.rate));
+                }
+                Err(error) => hints::tell(&format!("the time of the backup is not known: {}", error.cause())),
+            }
+        }
+        options.resumes = true;
         options.progress = Some(progress::listener());
-        let backup = backup::create(&cluster, &*folder, &options, new_run()).await?;
+        let id = ClusterId(output.cluster.unwrap_or_default());
+        let backup = backup::create(&cluster, id, &*folder, &options, new_run()).await?;
         drop(options);
         tell_if_empty(self.admin, &cluster, &backup.header().range, backup.contents()).await;
         let (answer, text) = self.describe("made and verified", &backup);
@@ -200,12 +221,13 @@ impl Bulk<'_> {
     async fn compare(&self, folder: &dyn Folder, at: Option<Timestamp>) -> Result<(Timestamp, Contents), CtlError> {
         let backup = Backup::open_at(folder, at).await.inspect_err(tell_times)?;
         let cluster = self.connect(ClusterKind::Raw).await?.cluster;
-        let contents = backup::compare(&cluster, &backup, at, Some(&progress::listener())).await?;
+        let contents =
+            backup::compare(&cluster, &backup, &TemporaryFile::default(), at, Some(&progress::listener())).await?;
         Ok((at.or(backup.span().map(|span| *span.end())).unwrap_or_default(), contents))
     }
 
     async fn restore(&self, args: &RestoreArgs) -> Result<(), CtlError> {
-        let RestoreArgs { ref folder, ref range, replace, at, rate } = *args;
+        let RestoreArgs { ref folder, ref range, replace, at, rate, workers } = *args;
         if replace {
             range.refuse_empty_keys()?;
         }
@@ -233,6 +255,8 @@ impl Bulk<'_> {
         if let Some(client) = etcd_client {
             etcd_port::refusal(self.admin, client, id).await?.map_or(Ok(()), Err)?;
         }
+        let speed = Speed::of(self.admin, workers.workers).await;
+        hints::tell(&speed.of_restore(backup.bytes_for(&range), limit(rate)));
         if replace {
             confirm(
                 self.args.yes,
@@ -244,11 +268,12 @@ impl Bulk<'_> {
             range: range.clone(),
             replace,
             rate: limit(rate),
+            workers: Some(speed.workers),
             progress: Some(progress::listener()),
             at,
             ..RestoreOptions::default()
         };
-        let contents = backup::restore(&cluster, &backup, &options).await?;
+        let contents = backup::restore(&cluster, &backup, &TemporaryFile::default(), &options).await?;
         drop(options);
         if let Some(client) = etcd_client {
             etcd_port::reset(self.admin, client, id).await?;

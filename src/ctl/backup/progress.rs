@@ -5,8 +5,9 @@ use std::time::{Duration, Instant};
 
 use backup::{OnProgress, Progress, Stage};
 use parking_lot::Mutex;
+use runtime::clock::{SystemWallClock, WallClock};
 
-use crate::ctl::output::bytes;
+use crate::ctl::output::{bytes, duration};
 use crate::hints::tell;
 use crate::progress::{bar, estimate, show};
 
@@ -31,6 +32,9 @@ pub fn listener() -> OnProgress {
     let state = Mutex::new((None, Instant::now(), Instant::now()));
     let waits = waits();
     Arc::new(move |progress| {
+        if let Stage::Resuming { .. } = progress.stage {
+            return tell(&line(progress, Duration::ZERO));
+        }
         if matches!(progress.stage, Stage::Waiting(_)) {
             return match &bar {
                 Some(bar) => bar.suspend(|| waits(progress)),
@@ -57,6 +61,10 @@ fn line(Progress { stage, bytes: so_far, done, total }: Progress, elapsed: Durat
         Stage::Verifying => "verifying",
         Stage::Writing => "writing",
         Stage::Comparing => "comparing",
+        Stage::Resuming { began_ms } => {
+            let age = Duration::from_millis(SystemWallClock.unix_ms().saturating_sub(began_ms));
+            return format!("the folder has a backup that began {} ago: this run finishes it", duration(age));
+        }
         Stage::Waiting(transaction) => {
             return format!(
                 "waiting for transaction {transaction}, which still runs; `raftyard ctl locks` shows its locks"

@@ -1,25 +1,36 @@
 //! A chunk: sorted pairs of one column family, or the changes of a segment, packed with Zstandard (K3, K5).
 
+use std::sync::{Arc, OnceLock};
+
 use bytes::{Buf, BufMut, Bytes};
 use ring::digest::{SHA256, digest};
 use types::limits::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use types::range::HexKey;
 use types::{ClusterKind, KeyRange};
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::cluster::Pair;
 use crate::error::BackupError;
-use crate::folder::{Folder, damaged, failed, unreadable};
+use crate::folder::{Folder, compute, damaged, failed, unreadable};
 
 /// A chunk ends with the pair that reaches this size.
 pub(crate) const FULL_BYTES: usize = 16 << 20;
 /// No chunk is larger, packed or plain.
 pub(crate) const MAX_BYTES: u64 = 32 << 20;
-/// The chunks that are in work at a time. Each takes up to 64 MiB.
-pub(crate) const WORKERS: usize = 3;
+/// The chunks that are in work at a time, unless the options say otherwise. Each takes about 40 MiB.
+pub const WORKERS: usize = 3;
 /// The lengths of a key and of its value.
 pub(crate) const LENGTH_BYTES: usize = 6;
 /// Higher levels would make the program slower than the network.
 const LEVEL: i32 = 1;
+
+/// The workers that some options ask for.
+pub(crate) fn workers(wanted: Option<usize>) -> Result<usize, BackupError> {
+    match wanted.unwrap_or(WORKERS) {
+        workers @ 1..=64 => Ok(workers),
+        workers => Err(BackupError::Usage(format!("{workers} workers are no choice: give 1 to 64"))),
+    }
+}
 
 /// The longest key and the largest value that a cluster takes.
 #[derive(Clone, Copy)]
@@ -52,6 +63,18 @@ pub(crate) struct Chunk {
     pub(crate) packed_bytes: u64,
     /// Of the file.
     pub(crate) sha256: Hash,
+    pub(crate) quick_hash: QuickHash,
+}
+
+/// The XXH3 of a file whose SHA-256 this process has seen to be right. Later reads compare that, in a small part of the
+/// time. Clones share it, and it is no part of a chunk's identity.
+#[derive(Clone, Debug, Default, Eq)]
+pub(crate) struct QuickHash(Arc<OnceLock<u64>>);
+
+impl PartialEq for QuickHash {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
 }
 
 /// A chunk that grows.
@@ -89,8 +112,8 @@ impl ChunkWriter {
 
     /// Writes the file, whose name begins with `id`.
     pub(crate) async fn write(self, folder: &dyn Folder, id: u64, number: u64) -> Result<Chunk, BackupError> {
-        let (chunk, content) = self.pack(number);
-        let file = chunk.file(id);
+        let file = file_of(id, number);
+        let (chunk, content) = compute(folder, &file, move || self.pack(number)).await?;
         folder.put(&file, content).await.map_err(|error| failed(folder, &file, &error))?;
         Ok(chunk)
     }
@@ -101,8 +124,16 @@ impl ChunkWriter {
         zstd_safe::compress(&mut packed, &self.plain, LEVEL).expect("the buffer is large enough for any input");
         let plain_bytes = self.plain.len() as u64;
         let packed_bytes = packed.len() as u64;
-        (Chunk { number, pairs: self.pairs, plain_bytes, packed_bytes, sha256: sha256(&packed) }, packed.into())
+        let quick_hash = QuickHash(Arc::new(xxh3_64(&packed).into()));
+        (
+            Chunk { number, pairs: self.pairs, plain_bytes, packed_bytes, sha256: sha256(&packed), quick_hash },
+            packed.into(),
+        )
     }
+}
+
+fn file_of(id: u64, number: u64) -> String {
+    format!("{id:016x}-{number:06}.zst")
 }
 
 impl Chunk {
@@ -112,19 +143,20 @@ impl Chunk {
     }
 
     pub(crate) fn file(&self, id: u64) -> String {
-        format!("{id:016x}-{:06}.zst", self.number)
+        file_of(id, self.number)
     }
 
     pub(crate) async fn read(
         &self,
         folder: &dyn Folder,
         id: u64,
-        unpack: impl FnOnce(&[u8]) -> Result<Pairs, String>,
+        unpack: impl FnOnce(&Self, &[u8]) -> Result<Pairs, String> + Send + 'static,
     ) -> Result<Pairs, BackupError> {
         let file = self.file(id);
         let packed = folder.get(&file, self.packed_bytes as usize).await;
         let packed = packed.map_err(|error| unreadable(folder, &file, &error))?;
-        unpack(&packed).map_err(|cause| damaged(folder, &file, cause))
+        let chunk = self.clone();
+        compute(folder, &file, move || unpack(&chunk, &packed)).await?.map_err(|cause| damaged(folder, &file, cause))
     }
 
     /// The pairs of a file, which must ascend and lie in `range`. The error names the check that has failed.
@@ -149,9 +181,11 @@ impl Chunk {
         file: &[u8],
         mut check: impl FnMut(&[u8], &[u8]) -> Result<(), String>,
     ) -> Result<Pairs, String> {
-        if sha256(file) != self.sha256 {
+        let quick_hash = xxh3_64(file);
+        if self.quick_hash.0.get() != Some(&quick_hash) && sha256(file) != self.sha256 {
             return Err("its SHA-256 differs from the one in the manifest".to_owned());
         }
+        self.quick_hash.0.get_or_init(|| quick_hash);
         // The buffer has the size that the manifest states, and never grows.
         let mut plain = Vec::with_capacity(self.plain_bytes as usize);
         let unpacked = zstd_safe::decompress(&mut plain, file);
@@ -187,6 +221,15 @@ fn first(mut plain: &[u8]) -> Option<(&[u8], &[u8])> {
 pub(crate) struct Pairs(Bytes);
 
 impl Pairs {
+    /// The pairs whose bytes this process has kept elsewhere.
+    pub(crate) fn of_own(bytes: Bytes) -> Self {
+        Self(bytes)
+    }
+
+    pub(crate) fn into_bytes(self) -> Bytes {
+        self.0
+    }
+
     /// Takes the pairs whose keys lie below the end of a range.
     pub(crate) fn take_below_end(&mut self, range: &KeyRange) -> Self {
         self.take_while(|key| range.is_below_end(key))
@@ -206,7 +249,7 @@ impl Pairs {
         Self(self.0.split_to(at))
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = Pair> + Send + use<> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Pair> + Send + Sync + use<> {
         let mut rest = self.0.clone();
         std::iter::from_fn(move || {
             let (key, value) = first(&rest).map(|(key, value)| (key.len(), value.len()))?;

@@ -1,4 +1,4 @@
-//! Makes a backup (K1 to K4).
+//! Makes a backup (K1 to K4, K21).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -8,15 +8,16 @@ use layer::in_parallel;
 use parking_lot::Mutex;
 use proto::backup::Export;
 use types::limits::MAX_KEY_BYTES;
-use types::{ColumnFamily, KeyRange, successor};
+use types::{ClusterId, ColumnFamily, KeyRange, KeySet, successor};
 
-use crate::chunk::{self, Chunk, ChunkWriter, WORKERS};
+use crate::chunk::{self, Chunk, ChunkWriter};
 use crate::cluster::{ClusterAccess, Pair, behind_key, behind_part, is_whole, retry, senseless, with_ends};
 use crate::error::{BackupError, Result};
 use crate::folder::{Folder, failed};
 use crate::frame::{self, Need};
 use crate::manifest::{self, Entry, Header, Manifest};
 use crate::meter::{Meter, OnProgress, Pace, Stage};
+use crate::notes::{Notes, cannot_go_on};
 use crate::reader::Backup;
 use crate::source::{Scanned, Source};
 
@@ -37,13 +38,25 @@ pub struct BackupOptions {
     pub rate: Option<u64>,
     /// Whether a transactional backup goes on after a client's range delete. It may then have parts of transactions.
     pub allow_range_deletes: bool,
+    /// How many chunks are in work at a time, from 1 to 64; three by default. Each takes about 40 MiB.
+    pub workers: Option<usize>,
+    /// Whether the backup notes its progress, and finishes an interrupted one that has done so in this folder. The
+    /// result then has the time of the first call. A follower ignores this.
+    pub resumes: bool,
     /// Gets the progress.
     pub progress: Option<OnProgress>,
 }
 
 impl Default for BackupOptions {
     fn default() -> Self {
-        Self { range: KeyRange::all(), rate: Some(DEFAULT_RATE), allow_range_deletes: false, progress: None }
+        Self {
+            range: KeyRange::all(),
+            rate: Some(DEFAULT_RATE),
+            allow_range_deletes: false,
+            workers: None,
+            resumes: false,
+            progress: None,
+        }
     }
 }
 
@@ -53,6 +66,7 @@ impl BackupOptions {
             let problem = format!("the range must start below its end, and its keys may have {MAX_KEY_BYTES} bytes");
             return Err(BackupError::Usage(problem));
         }
+        chunk::workers(self.workers)?;
         Pace::new(&*cluster.regions, self.rate).map(drop)
     }
 }
@@ -73,29 +87,35 @@ pub struct Run {
 /// open.
 pub async fn create<'a>(
     cluster: &ClusterAccess,
+    id: ClusterId,
     folder: &'a dyn Folder,
     options: &BackupOptions,
     run: Run,
 ) -> Result<Backup<'a>> {
-    create_with(cluster, folder, options, run, chunk::FULL_BYTES).await
+    create_with(cluster, id, folder, options, run, chunk::FULL_BYTES).await
 }
 
 /// The same with chunks that are full at `chunk_bytes`.
 pub(crate) async fn create_with<'a>(
     cluster: &ClusterAccess,
+    id: ClusterId,
     folder: &'a dyn Folder,
     options: &BackupOptions,
     run: Run,
     chunk_bytes: usize,
 ) -> Result<Backup<'a>> {
     options.check(cluster)?;
+    if options.resumes {
+        let notes = Notes::open(cluster, folder, id, &options.range, run.began_ms).await?;
+        return write_base(cluster, folder, options, run, chunk_bytes, Vec::new(), Some(notes)).await;
+    }
     if !folder.is_empty().await.map_err(|error| failed(folder, "", &error))? {
         return Err(BackupError::NotEmpty(folder.name()));
     }
-    write_base(cluster, folder, options, run, chunk_bytes, Vec::new()).await
+    write_base(cluster, folder, options, run, chunk_bytes, Vec::new(), None).await
 }
 
-/// Writes the chunks and the manifest, also beside other files.
+/// Writes the chunks and the manifest, also beside other files. With notes, it goes on behind their earlier work.
 pub(crate) async fn write_base<'a>(
     cluster: &ClusterAccess,
     folder: &'a dyn Folder,
@@ -103,37 +123,65 @@ pub(crate) async fn write_base<'a>(
     Run { id, began_ms }: Run,
     chunk_bytes: usize,
     mut needs: Vec<Need>,
+    notes: Option<(Notes<'_>, Option<Manifest>)>,
 ) -> Result<Backup<'a>> {
+    let (notes, earlier) = notes.unzip();
+    let earlier = earlier.flatten().map(|work| Backup::of(folder, work));
     let range = options.range.clone();
     let pace = Pace::new(&*cluster.regions, options.rate)?;
-    let parts = parts(cluster, &range).await?;
-    let source = Source::begin(cluster, &range, options.allow_range_deletes).await?;
-    let header = Header { id, kind: cluster.kind(), range, began_ms, timestamp: source.timestamp() };
+    let workers = chunk::workers(options.workers)?;
+    let done = earlier.as_ref().map_or(Vec::new(), |earlier| earlier.entries(&range));
+    let mut rest = KeySet::default();
+    rest.insert(&range);
+    done.iter().for_each(|entry| rest.remove(&entry.range));
+    let parts = parts(cluster, Vec::from_iter(rest.ranges())).await?;
+    let header = match &earlier {
+        Some(earlier) => Some(earlier.check_sizes(&done).await.map(|()| earlier.header().clone())?),
+        None => None,
+    };
+    let moment = notes.as_ref().map(|_| header.as_ref().and_then(|header| header.timestamp));
+    let Some(source) = Source::begin_at(cluster, &range, options.allow_range_deletes, moment).await? else {
+        return Err(cannot_go_on(folder, "is older than the history of the cluster"));
+    };
+    if let Some(Header { began_ms, .. }) = header {
+        Meter::begin(Stage::Resuming { began_ms }, 0, options.progress.as_ref());
+    }
+    let header = header.unwrap_or(Header { id, kind: cluster.kind(), range, began_ms, timestamp: source.timestamp() });
     let meter = Meter::begin(Stage::Reading, parts.len() as u64, options.progress.as_ref());
-    let (chunks, entries, locked) = Default::default();
-    let copy = Copying { cluster, source, folder, header, pace, meter, chunk_bytes, chunks, entries, locked };
-    let copied = copy.all(parts).await;
-    copy.source.end().await;
+    let chunks = notes.as_ref().map_or(0, Notes::first_chunk).into();
+    let (entries, locked) = Default::default();
+    let copy = Copying { cluster, source, folder, header, pace, meter, chunk_bytes, chunks, entries, locked, notes };
+    let copied = copy.all(done.into_iter().cloned().collect(), parts, workers).await;
+    drop(earlier);
+    match copied {
+        Ok(()) | Err(BackupError::Refused(_) | BackupError::Usage(_)) => copy.source.end().await,
+        Err(_) => copy.source.leave().await,
+    }
     copied?;
 
     let entries = ordered(copy.entries.into_inner().0);
     needs.extend(entries.iter().any(|entry| entry.ends.is_some()).then_some(Need::Ends));
     let text = Bytes::from(Manifest { header: copy.header, needs, entries }.encode());
     let backup = Backup::of(folder, Manifest::decode(&text).map_err(|fault| fault.at(folder, manifest::FILE))?);
-    backup.verify(options.progress.as_ref()).await?;
+    // Each chunk was read back, but some of them hours ago.
+    backup.check_sizes(&backup.entries(&backup.header().range)).await?;
     // Last: a backup exists when its manifest does (K4).
     folder.put(manifest::FILE, text).await.map_err(|error| failed(folder, manifest::FILE, &error))?;
+    if let Some(notes) = copy.notes {
+        notes.remove(backup.manifest()).await;
+    }
     Ok(backup)
 }
 
-/// Cuts a range at the present borders of the regions.
-async fn parts(cluster: &ClusterAccess, range: &KeyRange) -> Result<Vec<KeyRange>> {
+/// Cuts ranges at the present borders of the regions.
+async fn parts(cluster: &ClusterAccess, ranges: Vec<KeyRange>) -> Result<Vec<KeyRange>> {
     let mut parts = Vec::new();
-    let mut rest = Some(range.clone());
-    while let Some(range) = rest {
-        let part = range.intersect(&cluster.range_at(&range.start).await?);
-        rest = behind_part(&range, &part);
-        parts.push(part);
+    for mut rest in ranges.into_iter().map(Some) {
+        while let Some(range) = rest {
+            let part = range.intersect(&cluster.range_at(&range.start).await?);
+            rest = behind_part(&range, &part);
+            parts.push(part);
+        }
     }
     Ok(parts)
 }
@@ -162,12 +210,13 @@ struct Copying<'a> {
     pace: Pace<'a>,
     meter: Meter,
     chunk_bytes: usize,
-    /// The number of chunks so far.
+    /// The number of the next chunk.
     chunks: AtomicU64,
     /// The finished entries, and the bytes of their lines.
     entries: Mutex<(Vec<Entry>, usize)>,
     /// The rests of the parts that a running transaction holds up.
     locked: Mutex<Vec<KeyRange>>,
+    notes: Option<Notes<'a>>,
 }
 
 /// The chunks of one column family in one range.
@@ -199,9 +248,13 @@ impl Series {
 
 impl Copying<'_> {
     /// A part with a lock comes again after all other parts, for as long as the lock's transaction runs (K2).
-    async fn all(&self, mut parts: Vec<KeyRange>) -> Result<()> {
+    async fn all(&self, done: Vec<Entry>, mut parts: Vec<KeyRange>, workers: usize) -> Result<()> {
+        self.list(done)?;
+        if let Some(notes) = &self.notes {
+            notes.begin(&self.header).await?;
+        }
         while !parts.is_empty() {
-            in_parallel(WORKERS, parts.into_iter().map(|part| self.part(part))).try_collect::<()>().await?;
+            in_parallel(workers, parts.into_iter().map(|part| self.part(part))).try_collect::<()>().await?;
             parts = std::mem::take(&mut *self.locked.lock());
         }
         Ok(())
@@ -222,17 +275,18 @@ impl Copying<'_> {
             match self.source.scan(series.family, &range).await? {
                 Scanned::Page(found) => {
                     self.add(&mut series, found.pairs, &[]).await?;
+                    self.keep(std::mem::take(&mut series.entries)).await?;
                     rest = found.rest;
                 }
                 Scanned::Locked(transaction) => {
                     self.meter.wait_for(transaction);
                     series.end_at(&range.start);
                     self.locked.lock().push(range);
-                    return self.keep(self.finish(series).await?);
+                    return self.keep(self.finish(series).await?).await;
                 }
             }
         }
-        self.keep(self.finish(series).await?)?;
+        self.keep(self.finish(series).await?).await?;
         self.meter.add(0, 1);
         Ok(())
     }
@@ -241,7 +295,7 @@ impl Copying<'_> {
         let mut rest = Some(part);
         while let Some(range) = rest {
             let (copied, entries) = self.first_region(&range).await?;
-            self.keep(entries)?;
+            self.keep(entries).await?;
             rest = behind_part(&range, &copied);
         }
         self.meter.add(0, 1);
@@ -314,7 +368,7 @@ impl Copying<'_> {
         Ok(series.entries)
     }
 
-    /// Writes the open chunk. Its range ends behind the key `last`, or else with the series.
+    /// Writes the open chunk, and reads it back (K4). Its range ends behind the key `last`, or else with the series.
     async fn close(&self, series: &mut Series, last: Option<&Bytes>) -> Result<()> {
         let Some(mut range) = series.rest.take() else { return Ok(()) };
         if let Some(last) = last {
@@ -323,7 +377,10 @@ impl Copying<'_> {
         }
         let chunk = self.write(std::mem::take(&mut series.open)).await?;
         let ends = self.write(std::mem::take(&mut series.open_ends)).await?;
-        series.entries.push(Entry { family: series.family, range, chunk, ends });
+        let entry = Entry { family: series.family, range, chunk, ends };
+        entry.read(self.folder, &self.header).await?;
+        entry.read_ends(self.folder, &self.header).await?;
+        series.entries.push(entry);
         Ok(())
     }
 
@@ -334,7 +391,14 @@ impl Copying<'_> {
         open.write(self.folder, self.header.id, self.chunks.fetch_add(1, Ordering::Relaxed)).await.map(Some)
     }
 
-    fn keep(&self, new: Vec<Entry>) -> Result<()> {
+    async fn keep(&self, new: Vec<Entry>) -> Result<()> {
+        if let Some(notes) = &self.notes {
+            notes.add(&self.header, &new).await?;
+        }
+        self.list(new)
+    }
+
+    fn list(&self, new: Vec<Entry>) -> Result<()> {
         let (entries, bytes) = &mut *self.entries.lock();
         *bytes += new.iter().map(|entry| entry.line().len()).sum::<usize>();
         entries.extend(new);

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::channel::oneshot;
 use futures::future::{BoxFuture, ready};
 use parking_lot::Mutex;
 
@@ -16,9 +17,12 @@ pub(crate) const REQUESTS: usize = 16;
 /// The outcome of a call to a [`Folder`]. An error may carry a [`BackupError`], which the caller then gets.
 pub type Stored<'a, T> = BoxFuture<'a, io::Result<T>>;
 
+/// The packing or the check of one file. It takes up to a tenth of a second of CPU.
+pub type Work = Box<dyn FnOnce() + Send>;
+
 /// Keeps the files of one backup. A file's name has only letters, digits, `-` and `.`.
 ///
-/// Only a follower and its generations need the last three methods.
+/// Only a follower and its generations need `list`, `child` and `remove`.
 pub trait Folder: Send + Sync {
     /// The folder's name in messages.
     fn name(&self) -> String;
@@ -52,6 +56,23 @@ pub trait Folder: Send + Sync {
     fn remove<'a>(&'a self, _name: &'a str) -> Stored<'a, ()> {
         Box::pin(ready(Err(unsupported())))
     }
+
+    /// Runs some work, by default at once. A folder that hands it to a thread lets a backup use several cores.
+    fn compute(&self, work: Work) {
+        work();
+    }
+}
+
+/// The result of some work for a file.
+pub(crate) async fn compute<T: Send + 'static>(
+    folder: &dyn Folder,
+    file: &str,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, BackupError> {
+    let (sender, receiver) = oneshot::channel();
+    // The caller may have left.
+    folder.compute(Box::new(move || drop(sender.send(work()))));
+    receiver.await.map_err(|_| failed(folder, file, &io::Error::other("no thread has packed or checked it")))
 }
 
 fn unsupported() -> io::Error {

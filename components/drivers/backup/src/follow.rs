@@ -347,7 +347,7 @@ impl<'a> Follower<'a> {
         let run = Run { id: chain.last.origin.base, began_ms };
         let base = async {
             let base =
-                write_base(self.cluster, &*folder, &options.base, run, options.chunk_bytes, vec![Need::Segments])
+                write_base(self.cluster, &*folder, &options.base, run, options.chunk_bytes, vec![Need::Segments], None)
                     .await?;
             whole.get_or_init(|| base.header().timestamp.expect("the cluster is transactional"));
             Ok(())

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use types::hex;
 
-use crate::chunk::{self, Chunk, Hash, sha256};
+use crate::chunk::{self, Chunk, Hash, QuickHash, sha256};
 use crate::error::{BackupError, Result};
 use crate::folder::{Folder, path, unreadable};
 
@@ -157,7 +157,8 @@ impl ChunkField {
         } else if pairs == 0 || packed == 0 || pairs > plain / chunk::LENGTH_BYTES as u64 {
             return Err("the sizes of its chunk contradict each other".to_owned());
         }
-        Ok(Chunk { number, pairs, plain_bytes: plain, packed_bytes: packed, sha256: hash("sha256", &sha256)? })
+        let sha256 = hash("sha256", &sha256)?;
+        Ok(Chunk { number, pairs, plain_bytes: plain, packed_bytes: packed, sha256, quick_hash: QuickHash::default() })
     }
 }
 

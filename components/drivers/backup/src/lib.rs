@@ -2,7 +2,7 @@
 //!
 //! The program that asks moves the data between a [`ClusterAccess`] and a [`Folder`], so stores need no credentials. A
 //! backup is a manifest and chunks of sorted pairs, and a follower adds segments with the later changes.
-//! `docs/internals/format.md` has their bytes, and `docs/internals/design/backup.md` the rules K1 to K20.
+//! `docs/internals/format.md` has their bytes, and `docs/internals/design/backup.md` the rules K1 to K23.
 //!
 //! Invariants:
 //! - A backup exists when its manifest does. The manifest is written last, after all chunks were read back (K4).
@@ -15,7 +15,8 @@
 //! This crate must never open a file or a socket, read a clock or start a thread.
 //!
 //! Reading order: `chunk`, `frame`, `manifest`, `segment`, `lineage`, `generation`, `reader`; then `cluster`, `source`,
-//! `create`, `chain`, `follow`; then `loader`, `replay`, `leased`, `restore`; then `transfer` and `text`.
+//! `create`, `notes`, `chain`, `follow`; then `loader`, `replay`, `sort`, `leased`, `restore`; then `transfer` and
+//! `text`.
 
 mod chain;
 mod chunk;
@@ -32,11 +33,13 @@ mod lineage;
 mod loader;
 mod manifest;
 mod meter;
+mod notes;
 mod reader;
 mod record;
 mod replay;
 mod restore;
 mod segment;
+mod sort;
 mod source;
 #[cfg(test)]
 #[expect(clippy::unwrap_used, reason = "tests may")]
@@ -44,20 +47,22 @@ mod tests;
 mod text;
 mod transfer;
 
+pub use chunk::WORKERS;
 pub use cluster::{Batch, ClusterAccess, Failure, Pair, Regions, Served};
 pub use create::{BackupOptions, DEFAULT_RATE, Run, create};
 pub use error::BackupError;
-pub use folder::{Folder, MemoryFolder, Stored};
+pub use folder::{Folder, MemoryFolder, Stored, Work};
 pub use follow::follow;
 pub use following::{FollowEvent, FollowOptions, OnEvent};
 pub use frame::ENCRYPTED_FILE;
 pub use generation::{Generation, list};
 pub use leased::IsLeased;
-pub use manifest::{Contents, Header};
+pub use manifest::{Contents, Header, manifest_share};
 pub use meter::{MIN_RATE, OnProgress, Progress, Stage};
 pub use reader::Backup;
 pub use record::{Record, Row};
 pub use replay::pairs_at;
 pub use restore::{RestoreOptions, compare, restore};
+pub use sort::Scratch;
 pub use text::{FAILED_EXPORT, Notation, Records, TextOptions, json_member};
 pub use transfer::{ExportOptions, export, import};

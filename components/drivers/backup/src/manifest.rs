@@ -8,12 +8,14 @@ use types::limits::MAX_KEY_BYTES;
 use types::range::HexKey;
 use types::{ClusterKind, ColumnFamily, KeyRange, Timestamp, hex};
 
-use crate::chunk::Chunk;
+use crate::chunk::{Chunk, FULL_BYTES, Limits, Pairs};
 use crate::error::BackupError;
 use crate::folder::Folder;
 use crate::frame::{self, ChunkField, Fault, Need};
 
 pub(crate) const FILE: &str = "manifest.jsonl";
+/// A line without its two keys, which are in hex.
+const LINE_BYTES: usize = 192;
 
 /// What a backup is a copy of.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,7 +76,7 @@ pub(crate) struct Manifest {
 
 #[derive(Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-struct HeaderLine {
+pub(crate) struct HeaderLine {
     format: String,
     version: u64,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -89,7 +91,7 @@ struct HeaderLine {
 
 #[derive(Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-struct EntryLine {
+pub(crate) struct EntryLine {
     cf: String,
     from: String,
     to: String,
@@ -105,6 +107,21 @@ impl Header {
         let start = if wanted.start.is_empty() { &self.range.start } else { &wanted.start };
         let end = if wanted.end.is_empty() { &self.range.end } else { &wanted.end };
         Some(KeyRange::new(start.clone(), end.clone())).filter(|part| !part.is_empty() && self.range.encloses(part))
+    }
+
+    pub(crate) fn line(&self, needs: &[Need]) -> HeaderLine {
+        let (from, to) = borders(&self.range);
+        HeaderLine {
+            format: frame::FORMAT.to_owned(),
+            version: frame::version(needs),
+            needs: needs.to_vec(),
+            id: frame::id_text(self.id),
+            kind: self.kind.to_string(),
+            from,
+            to,
+            began_ms: self.began_ms,
+            timestamp: self.timestamp.map(Timestamp::get),
+        }
     }
 
     /// A transactional backup has plain keys and their values, so it needs only one family.
@@ -128,6 +145,31 @@ impl Entry {
     pub(crate) fn user_bytes(&self) -> u64 {
         self.chunk.as_ref().map_or(0, Chunk::user_bytes)
     }
+
+    /// The checked pairs.
+    pub(crate) async fn read(&self, folder: &dyn Folder, header: &Header) -> Result<Pairs, BackupError> {
+        let Some(chunk) = &self.chunk else { return Ok(Pairs::default()) };
+        let (range, limits) = (self.range.for_users(self.family), Limits::of(header.kind));
+        chunk.read(folder, header.id, move |chunk, file| chunk.unpack(file, &range, limits)).await
+    }
+
+    /// The checked ends. Each value has eight bytes.
+    pub(crate) async fn read_ends(&self, folder: &dyn Folder, header: &Header) -> Result<Pairs, BackupError> {
+        let Some(chunk) = &self.ends else { return Ok(Pairs::default()) };
+        let (range, limits) = (self.range.clone(), Limits::of(header.kind));
+        let unpack = move |chunk: &Chunk, file: &[u8]| {
+            let ends = chunk.unpack(file, &range, limits)?;
+            let are_whole = ends.iter().all(|(_, end)| end.len() == size_of::<u64>());
+            are_whole.then_some(ends).ok_or_else(|| "an end does not have eight bytes".to_owned())
+        };
+        chunk.read(folder, header.id, unpack).await
+    }
+}
+
+/// About the share of one manifest that a region takes, whose keys have so many bytes.
+pub fn manifest_share(region_bytes: u64, key_bytes: usize) -> f64 {
+    let lines = region_bytes.div_ceil(FULL_BYTES as u64) as f64;
+    lines * (LINE_BYTES + 4 * key_bytes) as f64 / frame::MAX_BYTES as f64
 }
 
 impl Manifest {
@@ -142,20 +184,7 @@ impl Manifest {
     }
 
     pub(crate) fn encode(&self) -> String {
-        let Header { id, kind, range, began_ms, timestamp } = &self.header;
-        let (from, to) = borders(range);
-        let first = HeaderLine {
-            format: frame::FORMAT.to_owned(),
-            version: frame::version(&self.needs),
-            needs: self.needs.clone(),
-            id: frame::id_text(*id),
-            kind: kind.to_string(),
-            from,
-            to,
-            began_ms: *began_ms,
-            timestamp: timestamp.map(Timestamp::get),
-        };
-        frame::encode(&first, self.entries.iter().map(Entry::line))
+        frame::encode(&self.header.line(&self.needs), self.entries.iter().map(Entry::line))
     }
 
     /// Checks the whole text before it gives any part of it.
@@ -205,7 +234,7 @@ fn range(from: &str, to: &str) -> Result<KeyRange, String> {
     range.filter(|range| !range.is_empty()).ok_or_else(|| "`from` and `to` are no range of keys in hex".to_owned())
 }
 
-fn header(line: HeaderLine) -> Result<(Header, Vec<Need>), String> {
+pub(crate) fn header(line: HeaderLine) -> Result<(Header, Vec<Need>), String> {
     let HeaderLine { needs, id, kind, from, to, began_ms, timestamp, .. } = line;
     let id = frame::id("id", &id)?;
     let kind = match (kind.as_str(), timestamp) {
@@ -217,7 +246,7 @@ fn header(line: HeaderLine) -> Result<(Header, Vec<Need>), String> {
     Ok((Header { id, kind, range: range(&from, &to)?, began_ms, timestamp }, needs))
 }
 
-fn entry(EntryLine { cf, from, to, chunk, ends }: EntryLine) -> Result<Entry, String> {
+pub(crate) fn entry(EntryLine { cf, from, to, chunk, ends }: EntryLine) -> Result<Entry, String> {
     let family = ColumnFamily::ALL.into_iter().find(|family| family.name() == cf).ok_or("`cf` is no column family")?;
     let checked = |field: Option<ChunkField>| field.map(ChunkField::checked).transpose();
     Ok(Entry { family, range: range(&from, &to)?, chunk: checked(chunk)?, ends: checked(ends)? })

@@ -26,6 +26,11 @@ pub enum Stage {
     /// The reading waits for a running transaction, which has this start timestamp. The other figures are those of the
     /// reading.
     Waiting(Timestamp),
+    /// The backup finishes an interrupted one. This is told once, before the reading.
+    Resuming {
+        /// When the first run began, in milliseconds since the Unix epoch.
+        began_ms: u64,
+    },
 }
 
 /// How far a stage has come.

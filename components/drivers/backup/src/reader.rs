@@ -11,7 +11,7 @@ use txn::LeaseRecords;
 use types::range::copied;
 use types::{KeyRange, Timestamp};
 
-use crate::chunk::{Chunk, Limits, Pairs, WORKERS};
+use crate::chunk::{Chunk, Pairs, WORKERS};
 use crate::error::{BackupError, Result};
 use crate::folder::{Folder, REQUESTS, child, damaged, path, unreadable};
 use crate::generation::{self, segment_numbers};
@@ -65,6 +65,10 @@ impl<'a> Backup<'a> {
 
     pub(crate) fn of(root: &'a dyn Folder, manifest: Manifest) -> Self {
         Self { root, child: None, manifest, segments: Vec::new(), before_recovery: None }
+    }
+
+    pub(crate) fn manifest(&self) -> &Manifest {
+        &self.manifest
     }
 
     /// Reads the chain up to the segment that has a timestamp, or to its end (K13).
@@ -138,6 +142,11 @@ impl<'a> Backup<'a> {
         self.segment_chunks().map(|(_, chunk)| chunk.pairs).sum()
     }
 
+    /// The bytes of keys and values that a restore of a range reads, with all changes.
+    pub fn bytes_for(&self, range: &KeyRange) -> u64 {
+        self.files(&self.entries(range)).iter().map(|(_, chunk)| chunk.user_bytes()).sum()
+    }
+
     /// The bytes of its chunks in the folder.
     pub fn stored_bytes(&self) -> u64 {
         self.files(&self.entries(&self.header().range)).iter().map(|(_, chunk)| chunk.packed_bytes).sum()
@@ -148,7 +157,7 @@ impl<'a> Backup<'a> {
     /// # Errors
     /// `Damaged` with the first bad file, `Key`, or `Io`.
     pub async fn verify(&self, progress: Option<&OnProgress>) -> Result<()> {
-        self.check(&self.entries(&self.header().range), None, progress).await.map(drop)
+        self.check(&self.entries(&self.header().range), None, WORKERS, progress).await.map(drop)
     }
 
     /// The entries with keys of a range.
@@ -174,11 +183,12 @@ impl<'a> Backup<'a> {
         &self,
         entries: &[&Entry],
         leases: Option<&LeaseRecords>,
+        workers: usize,
         progress: Option<&OnProgress>,
     ) -> Result<BTreeSet<Bytes>> {
         let files = self.files(entries);
         // First the sizes: they show a missing or cut file without the time that all bytes would take.
-        in_parallel(REQUESTS, files.iter().map(|(id, chunk)| self.check_size(*id, chunk))).try_collect::<()>().await?;
+        self.check_sizes(entries).await?;
         let meter = &Meter::begin(Stage::Verifying, files.iter().map(|(_, chunk)| chunk.user_bytes()).sum(), progress);
         let base = entries.iter().map(|entry| async move {
             self.read(entry).await?;
@@ -187,14 +197,21 @@ impl<'a> Backup<'a> {
             meter.add(bytes, bytes);
             Ok::<_, BackupError>(())
         });
-        in_parallel(WORKERS, base).try_collect::<()>().await?;
+        in_parallel(workers, base).try_collect::<()>().await?;
         let segments = self.segment_chunks().map(|(segment, chunk)| async move {
             let changes = self.read_changes(segment, chunk).await?;
             meter.add(chunk.user_bytes(), chunk.user_bytes());
             let spaces = BTreeSet::from_iter(changes.iter().filter_map(|(key, _)| leases?.space_of(&key).map(copied)));
             Ok::<_, BackupError>(spaces)
         });
-        in_parallel(WORKERS, segments).try_concat().await
+        in_parallel(workers, segments).try_concat().await
+    }
+
+    /// Finds a missing or cut file among those of these entries and of all segments.
+    pub(crate) async fn check_sizes(&self, entries: &[&Entry]) -> Result<()> {
+        in_parallel(REQUESTS, self.files(entries).into_iter().map(|(id, chunk)| self.check_size(id, chunk)))
+            .try_collect()
+            .await
     }
 
     async fn check_size(&self, id: u64, chunk: &Chunk) -> Result<()> {
@@ -212,21 +229,12 @@ impl<'a> Backup<'a> {
 
     /// The checked pairs of an entry.
     pub(crate) async fn read(&self, entry: &Entry) -> Result<Pairs> {
-        let Some(chunk) = &entry.chunk else { return Ok(Pairs::default()) };
-        let range = entry.range.for_users(entry.family);
-        let limits = Limits::of(self.header().kind);
-        chunk.read(self.folder(), self.header().id, |file| chunk.unpack(file, &range, limits)).await
+        entry.read(self.folder(), self.header()).await
     }
 
-    /// The checked ends of an entry. Each value has eight bytes.
+    /// The checked ends of an entry.
     pub(crate) async fn read_ends(&self, entry: &Entry) -> Result<Pairs> {
-        let Some(chunk) = &entry.ends else { return Ok(Pairs::default()) };
-        let unpack = |file: &[u8]| {
-            let ends = chunk.unpack(file, &entry.range, Limits::of(self.header().kind))?;
-            let are_whole = ends.iter().all(|(_, end)| end.len() == size_of::<u64>());
-            are_whole.then_some(ends).ok_or_else(|| "an end does not have eight bytes".to_owned())
-        };
-        chunk.read(self.folder(), self.header().id, unpack).await
+        entry.read_ends(self.folder(), self.header()).await
     }
 
     /// The checked changes in a chunk of a segment.

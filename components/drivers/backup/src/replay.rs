@@ -54,23 +54,14 @@ impl<'a> Replay<'a> {
     pub(crate) async fn next(&mut self) -> Result<ChangeSet> {
         let mut set = ChangeSet::default();
         while set.bytes <= self.set_bytes && self.has_more() {
-            self.read(&mut |change| set.insert(change)).await?;
+            self.read(&mut |change| set.insert(&change.key, change.value)).await?;
         }
         Ok(set)
     }
 
-    /// The first part of the range whose changes fit one set, with *all* these changes.
-    pub(crate) async fn first_part(mut self) -> Result<(KeyRange, ChangeSet)> {
-        let mut set = ChangeSet::default();
-        while self.has_more() {
-            self.read(&mut |change| set.insert(change)).await?;
-            while set.bytes > self.set_bytes && set.values.len() > 1 {
-                let (key, value) = set.values.pop_last().expect("the set has keys");
-                set.bytes -= weight(&key, value.as_ref());
-                self.range.end = key;
-            }
-        }
-        Ok((self.range, set))
+    /// At most the memory that the unread changes would take in sets.
+    pub(crate) fn unread_bytes(&self) -> u64 {
+        self.chunks.iter().map(|(_, chunk)| chunk.user_bytes() + chunk.pairs * KEY_OVERHEAD as u64).sum()
     }
 
     /// Shows all changes. Only those of one key are sure to come in the order of their commits (K13).
@@ -133,11 +124,24 @@ pub(crate) async fn pairs_in(
 }
 
 impl ChangeSet {
-    fn insert(&mut self, Change { key, value, .. }: Change) {
-        self.bytes += weight(&key, value.as_ref());
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(crate) fn has(&self, key: &[u8]) -> bool {
+        self.values.contains_key(key)
+    }
+
+    /// In the order of the keys.
+    pub(crate) fn into_changes(self) -> impl DoubleEndedIterator<Item = (Bytes, Option<Bytes>)> + Send {
+        self.values.into_iter()
+    }
+
+    pub(crate) fn insert(&mut self, key: &[u8], value: Option<Bytes>) {
+        self.bytes += weight(key, value.as_ref());
         // Copies, because a slice would keep its whole chunk in memory.
-        let old = self.values.insert(copied(&key), value.map(copied));
-        self.bytes -= old.map_or(0, |old| weight(&key, old.as_ref()));
+        let old = self.values.insert(copied(key), value.map(copied));
+        self.bytes -= old.map_or(0, |old| weight(key, old.as_ref()));
     }
 
     /// The pairs of a range after these changes.

@@ -5,13 +5,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::{Buf, Bytes};
 use futures::TryStreamExt;
+use futures::future::OptionFuture;
 use futures::lock::Mutex;
 use layer::in_parallel;
 use txn::LeaseRecords;
 use types::range::copied;
 use types::{ClusterKind, ColumnFamily, KeyRange, KeySet, Timestamp, successor};
 
-use crate::chunk::{Limits, Pairs, WORKERS};
+use crate::chunk::{Limits, Pairs, WORKERS, workers};
 use crate::cluster::{ClusterAccess, EndingPair, behind_part, is_alive, retry, with_ends};
 use crate::error::{BackupError, Result};
 use crate::leased::{self, IsLeased};
@@ -20,6 +21,7 @@ use crate::manifest::{Contents, Entry};
 use crate::meter::{Meter, OnProgress, Pace, Stage};
 use crate::reader::{Backup, user_bytes};
 use crate::replay::{ChangeSet, Replay, SET_BYTES, pairs_in};
+use crate::sort::{Scratch, Sorter};
 
 /// A new region is made for about so many bytes. That is below the size at which stores split by default.
 const REGION_BYTES: u64 = 48 << 20;
@@ -38,6 +40,8 @@ pub struct RestoreOptions {
     pub replace: bool,
     /// The most bytes of keys and values that are written in a second, from 1 MiB; no limit by default.
     pub rate: Option<u64>,
+    /// How many chunks are in work at a time, from 1 to 64; three by default. Each takes about 40 MiB.
+    pub workers: Option<usize>,
     /// Gets the progress.
     pub progress: Option<OnProgress>,
     /// The timestamp whose state is restored; the newest one of the backup by default.
@@ -59,7 +63,12 @@ pub struct RestoreOptions {
 /// # Errors
 /// `WrongKind`, `NotCovered`, `AfterRecovery` and `HasData` change nothing. `Damaged` and `Key` change nothing either,
 /// unless the files change during the restore. After any other error, a restore with `replace` goes on.
-pub async fn restore(cluster: &ClusterAccess, backup: &Backup<'_>, options: &RestoreOptions) -> Result<Contents> {
+pub async fn restore(
+    cluster: &ClusterAccess,
+    backup: &Backup<'_>,
+    scratch: &dyn Scratch,
+    options: &RestoreOptions,
+) -> Result<Contents> {
     let header = backup.header();
     let progress = options.progress.as_ref();
     if header.kind != cluster.kind() {
@@ -73,6 +82,7 @@ pub async fn restore(cluster: &ClusterAccess, backup: &Backup<'_>, options: &Res
     };
     let entries = backup.entries(&range);
     let pace = Pace::new(&*cluster.regions, options.rate)?;
+    let workers = workers(options.workers)?;
     let at = backup.restored_time(options.at)?;
     // Before the first split, which would make an open cluster raw: a transactional read makes it transactional (T21).
     let present = first_key(cluster, header.families(), &range).await?;
@@ -84,10 +94,11 @@ pub async fn restore(cluster: &ClusterAccess, backup: &Backup<'_>, options: &Res
     }
     let own = options.leases.as_ref().or(cluster.lease_prefix()).cloned().map(LeaseRecords::new);
     // Before the first write: a damaged backup must not cost the last copy of any data, nor leave a part of itself.
-    let changed = backup.check(&entries, own.as_ref(), progress).await?;
+    let changed = backup.check(&entries, own.as_ref(), workers, progress).await?;
     let spaces = &changed | &spaces(cluster, backup, own.as_ref(), &range).await?;
     let is_leased = Vec::from_iter(options.is_leased.clone());
-    let mut restore = Restore { replace: options.replace, is_leased, ..Restore::new(cluster, backup, pace) };
+    let mut restore =
+        Restore { replace: options.replace, is_leased, workers, ..Restore::new(cluster, backup, scratch, pace) };
     let set_bytes = options.set_bytes.unwrap_or(SET_BYTES);
     let has_data = present.is_some();
     let mut held = Vec::new();
@@ -170,6 +181,7 @@ async fn spaces(
 pub async fn compare(
     cluster: &ClusterAccess,
     backup: &Backup<'_>,
+    scratch: &dyn Scratch,
     at: Option<Timestamp>,
     progress: Option<&OnProgress>,
 ) -> Result<Contents> {
@@ -184,8 +196,10 @@ pub async fn compare(
              of a log backup, or a full backup right after it is made"
         )));
     }
-    let mut comparison =
-        Restore { compared_at: Some(at), ..Restore::new(cluster, backup, Pace::new(&*cluster.regions, None)?) };
+    let mut comparison = Restore {
+        compared_at: Some(at),
+        ..Restore::new(cluster, backup, scratch, Pace::new(&*cluster.regions, None)?)
+    };
     comparison.by_parts(backup.header().range.clone(), Some(at), SET_BYTES, progress).await
 }
 
@@ -224,8 +238,26 @@ fn borders<'a>(entries: &[&'a Entry]) -> Vec<Option<&'a Bytes>> {
     borders
 }
 
+/// The entries with their borders, in an order in which the workers write to different regions, and so to different
+/// stores.
+fn interleaved<'a>(entries: &[&'a Entry], workers: usize) -> Vec<(&'a Entry, Option<&'a Bytes>)> {
+    let mut regions = 0_usize;
+    let mut first = 0;
+    let mut turns =
+        Vec::from_iter(entries.iter().copied().zip(borders(entries)).enumerate().map(|(at, (entry, border))| {
+            if border.is_some() {
+                (regions, first) = (regions + 1, at);
+            }
+            ((regions.max(1) - 1) / workers, at - first, entry, border)
+        }));
+    turns.sort_by_key(|(round, turn, ..)| (*round, *turn));
+    turns.into_iter().map(|(.., entry, border)| (entry, border)).collect()
+}
+
 struct Restore<'a> {
     backup: &'a Backup<'a>,
+    scratch: &'a dyn Scratch,
+    workers: usize,
     /// The part that is at work, and its changes behind the base.
     range: KeyRange,
     changes: ChangeSet,
@@ -238,6 +270,8 @@ struct Restore<'a> {
     loader: Loader<'a>,
     /// The ranges of the regions that take no write of an earlier run, by their starts.
     fenced: Mutex<BTreeMap<Bytes, KeyRange>>,
+    /// Held by the worker that makes the next region.
+    next_region: Mutex<()>,
     /// The latest time by which a store has expired keys.
     now_ms: AtomicU64,
 }
@@ -262,11 +296,13 @@ struct EntryScan {
 }
 
 impl<'a> Restore<'a> {
-    fn new(cluster: &'a ClusterAccess, backup: &'a Backup<'a>, pace: Pace<'a>) -> Self {
+    fn new(cluster: &'a ClusterAccess, backup: &'a Backup<'a>, scratch: &'a dyn Scratch, pace: Pace<'a>) -> Self {
         let loader = Loader { cluster, pace, meter: Meter::begin(Stage::Writing, 0, None) };
-        let (range, changes, fenced, now_ms) = Default::default();
+        let (range, changes, fenced, next_region, now_ms) = Default::default();
         Self {
             backup,
+            scratch,
+            workers: WORKERS,
             range,
             changes,
             replace: false,
@@ -275,6 +311,7 @@ impl<'a> Restore<'a> {
             compared_at: None,
             loader,
             fenced,
+            next_region,
             now_ms,
         }
     }
@@ -300,7 +337,7 @@ impl<'a> Restore<'a> {
         Ok(contents)
     }
 
-    /// Takes each key straight to its last value. Each part reads all segments (K15).
+    /// Takes each key straight to its last value. The parts are cut by keys (K15).
     async fn by_parts(
         &mut self,
         range: KeyRange,
@@ -308,10 +345,20 @@ impl<'a> Restore<'a> {
         set_bytes: usize,
         progress: Option<&OnProgress>,
     ) -> Result<Contents> {
+        let mut replay = Replay::new(self.backup, range.clone(), at, set_bytes);
+        let first = replay.next().await?;
+        if !replay.has_more() && first.bytes() <= set_bytes {
+            return self.part(range, first, progress).await;
+        }
+        let mut sorter = Sorter::new(self.scratch, replay.unread_bytes(), set_bytes);
+        sorter.add(first).await?;
+        while replay.has_more() {
+            sorter.add(replay.next().await?).await?;
+        }
         let mut all = Contents::default();
         let mut rest = Some(range);
         while let Some(range) = rest {
-            let (part, changes) = Replay::new(self.backup, range.clone(), at, set_bytes).first_part().await?;
+            let (part, changes) = sorter.next_part(range.clone()).await?;
             rest = behind_part(&range, &part);
             all = all + self.part(part, changes, progress).await?;
         }
@@ -334,13 +381,16 @@ impl<'a> Restore<'a> {
     }
 
     async fn write(&self, entries: &[&Entry]) -> Result<()> {
-        let writes = entries.iter().zip(borders(entries)).map(|(entry, border)| self.write_entry(entry, border));
-        in_parallel(WORKERS, writes).try_collect().await
+        let writes =
+            interleaved(entries, self.workers).into_iter().map(|(entry, border)| self.write_entry(entry, border));
+        in_parallel(self.workers, writes).try_collect().await
     }
 
     /// Writes the differences. First it makes a region that ends at `border`, unless the cluster has data there.
     async fn write_entry(&self, entry: &Entry, border: Option<&Bytes>) -> Result<()> {
         let cluster = self.loader.cluster;
+        // Regions are made in the order of their keys: a later split would end the scatter of its right half.
+        let mut turn = OptionFuture::from(border.map(|_| self.next_region.lock())).await;
         let mut scan = self.scan(entry).await?;
         let lengths = 1..=Limits::of(cluster.kind()).key;
         let groups = cluster.regions.groups();
@@ -348,6 +398,7 @@ impl<'a> Restore<'a> {
         let mut border = border.filter(|border| self.range.contains(border) && lengths.contains(&border.len()));
         while let Some(sides) = scan.next(self).await? {
             let border = border.take().filter(|_| sides.found.is_empty());
+            let turn = turn.take().filter(|_| border.is_some());
             let leased = Vec::from_iter(sides.wanted.iter().filter(|pair| sides.lacks_leased(pair)));
             if sides.first_difference(0).is_none() && leased.is_empty() {
                 continue;
@@ -357,6 +408,7 @@ impl<'a> Restore<'a> {
             if let Some(border) = border {
                 cluster.regions.scatter(cluster.split(&border).await?).await;
             }
+            drop(turn);
             if self.replace {
                 self.loader.write(entry.family, &mut sides.extra().map(|key| (key, Bytes::new())), true).await?;
             }
@@ -399,7 +451,7 @@ impl<'a> Restore<'a> {
     /// Reads the range back (K7).
     async fn compare(&self, entries: &[&Entry], progress: Option<&OnProgress>) -> Result<Contents> {
         let meter = Meter::begin(Stage::Comparing, user_bytes(entries), progress);
-        let compared = in_parallel(WORKERS, entries.iter().map(|entry| self.compare_entry(entry, &meter)));
+        let compared = in_parallel(self.workers, entries.iter().map(|entry| self.compare_entry(entry, &meter)));
         let all: Vec<Contents> = compared.try_collect().await?;
         Ok(all.into_iter().sum())
     }

@@ -124,12 +124,13 @@ impl Segment {
     /// Reads and checks a chunk. All keys must lie in `range`.
     pub(crate) async fn read_chunk(&self, folder: &dyn Folder, chunk: &Chunk, range: &KeyRange) -> Result<Pairs> {
         let limits = Limits::of(ClusterKind::TXN);
-        let check = |key: &[u8], mut value: &[u8]| {
+        let (range, after, resolved) = (range.clone(), self.after, self.resolved);
+        let check = move |key: &[u8], mut value: &[u8]| {
             if key.len() > limits.key || !(CHANGE_BYTES..=CHANGE_BYTES + limits.value).contains(&value.len()) {
                 return Err("a change has a key or a value past the limits".to_owned());
             }
             let commit = Timestamp(value.get_u64());
-            if !range.contains(key) || commit <= self.after || commit > self.resolved {
+            if !range.contains(key) || commit <= after || commit > resolved {
                 Err(format!("the change of key {} at {commit} lies outside of the segment", HexKey(key)))
             } else if !matches!(value, [DELETE] | [PUT, ..]) {
                 Err(format!("the change of key {} is neither a put nor a delete", HexKey(key)))
@@ -137,7 +138,7 @@ impl Segment {
                 Ok(())
             }
         };
-        chunk.read(folder, self.id, |file| chunk.unpack_with(file, check)).await
+        chunk.read(folder, self.id, |chunk, file| chunk.unpack_with(file, check)).await
     }
 
     pub(crate) fn encode(&self) -> String {

@@ -29,16 +29,32 @@ pub(crate) enum Scanned {
 impl<'a> Source<'a> {
     /// Takes the timestamp, for the reads of a range.
     pub(crate) async fn begin(cluster: &'a ClusterAccess, range: &KeyRange, allow_range_deletes: bool) -> Result<Self> {
+        let source = Self::begin_at(cluster, range, allow_range_deletes, None).await?;
+        Ok(source.expect("a new timestamp is not too old"))
+    }
+
+    /// With `resumable`, the barrier outlives an interruption, and an earlier run may name the timestamp (K21). `None`
+    /// if the cluster no longer has that one.
+    pub(crate) async fn begin_at(
+        cluster: &'a ClusterAccess,
+        range: &KeyRange,
+        allow_range_deletes: bool,
+        resumable: Option<Option<Timestamp>>,
+    ) -> Result<Option<Self>> {
         let mut source = Self { cluster, moment: None, allow_range_deletes };
         if let Some(client) = &cluster.transactions {
-            let read = retry(|| LongRead::begin(client)).await?;
+            let read = match resumable {
+                None => Some(retry(|| LongRead::begin(client)).await?),
+                Some(earlier) => retry(|| LongRead::resumable(client, earlier)).await?,
+            };
+            let Some(read) = read else { return Ok(None) };
             source.moment = Some((client, read));
         }
         if let Err(error) = source.check_range_deletes(range).await {
-            source.end().await;
+            source.leave().await;
             return Err(error);
         }
-        Ok(source)
+        Ok(Some(source))
     }
 
     /// `None` in a raw cluster.
@@ -67,6 +83,7 @@ impl<'a> Source<'a> {
         let scanned = outcome?;
         // After the read: a store notes a range delete before the keys go.
         if let Scanned::Page(Found { rest, .. }) = &scanned {
+            read.note_progress();
             let end = rest.as_ref().map_or(&range.end, |rest| &rest.start);
             self.check_range_deletes(&KeyRange::new(range.start.clone(), end.clone())).await?;
         }
@@ -77,6 +94,13 @@ impl<'a> Source<'a> {
     pub(crate) async fn end(self) {
         if let Some((_, read)) = self.moment {
             read.end().await;
+        }
+    }
+
+    /// The same after a failure, unless a later run may go on.
+    pub(crate) async fn leave(self) {
+        if let Some((_, read)) = self.moment {
+            read.leave().await;
         }
     }
 

@@ -9,6 +9,7 @@ use backup::{
     Regions, RestoreOptions, Run, Served,
 };
 use bytes::Bytes;
+use folders::TemporaryFile;
 use futures::future::BoxFuture;
 use node::Error;
 use node::route::OneRegion;
@@ -24,8 +25,8 @@ use crate::store::Store;
 /// The most pairs of one scan. The store bounds its bytes.
 const SCAN_PAIRS: usize = 16 << 10;
 
-/// A backup, a restore or an import: a future, with [`wait`](Pending::wait) for blocking callers. Its task packs and
-/// hashes chunks, which takes some ten milliseconds at a time.
+/// A backup, a restore or an import: a future, with [`wait`](Pending::wait) for blocking callers. With a folder of your
+/// own, its task [packs and hashes](Folder::compute) chunks, which takes some ten milliseconds at a time.
 pub type BackupOperation<'a, T> = Pending<dyn Future<Output = Result<T, BackupError>> + Send + 'a>;
 
 impl Store {
@@ -48,7 +49,8 @@ impl Store {
     /// See [`BackupError`]. A cluster with a [layer](crate::Config::layer) of its own is refused.
     pub fn backup<'a>(&self, folder: &'a dyn Folder, options: BackupOptions) -> BackupOperation<'a, Backup<'a>> {
         let (cluster, run) = (self.whole_cluster(), self.new_run());
-        operation(async move { backup::create(&cluster?, folder, &options, run).await })
+        let id = self.handle().ident().cluster;
+        operation(async move { backup::create(&cluster?, id, folder, &options, run).await })
     }
 
     /// Keeps the backup in a folder close behind this transactional cluster, so that it can be restored
@@ -83,9 +85,10 @@ impl Store {
     /// See [`BackupError`]. After an interruption, a restore with [`replace`](RestoreOptions::replace) goes on.
     pub fn restore<'a>(&self, folder: &'a dyn Folder, options: RestoreOptions) -> BackupOperation<'a, Contents> {
         let cluster = self.whole_cluster();
-        operation(
-            async move { backup::restore(&cluster?, &Backup::open_at(folder, options.at).await?, &options).await },
-        )
+        operation(async move {
+            backup::restore(&cluster?, &Backup::open_at(folder, options.at).await?, &TemporaryFile::default(), &options)
+                .await
+        })
     }
 
     /// Compares what a restore would give with the pairs that this cluster had at that timestamp, which is the backup's
@@ -95,7 +98,9 @@ impl Store {
     /// See [`BackupError`]: `Mismatch` names a key that differs, and `Usage` says that the cluster lacks that time.
     pub fn compare_backup<'a>(&self, folder: &'a dyn Folder, at: Option<Timestamp>) -> BackupOperation<'a, Contents> {
         let cluster = self.whole_cluster();
-        operation(async move { backup::compare(&cluster?, &Backup::open_at(folder, at).await?, at, None).await })
+        operation(async move {
+            backup::compare(&cluster?, &Backup::open_at(folder, at).await?, &TemporaryFile::default(), at, None).await
+        })
     }
 
     /// Writes many pairs, which may come in any order. The last value of a key wins. The whole is not atomic.

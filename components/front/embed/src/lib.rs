@@ -61,7 +61,7 @@ mod upgraded;
 pub mod backup {
     pub use backup::{
         Backup, BackupError, BackupOptions, Contents, Folder, FollowEvent, FollowOptions, Generation, Header,
-        MemoryFolder, OnEvent, OnProgress, Progress, Record, RestoreOptions, Stage, Stored, list,
+        MemoryFolder, OnEvent, OnProgress, Progress, Record, RestoreOptions, Stage, Stored, Work, list,
     };
     #[cfg(feature = "s3")]
     pub use folders::S3;

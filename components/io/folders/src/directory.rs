@@ -5,11 +5,11 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use backup::{Folder, Stored};
+use backup::{Folder, Stored, Work};
 use bytes::Bytes;
-use futures::channel::oneshot;
 use runtime::clock::entropy_seed;
-use runtime::spawn::{Spawner, ThreadSpawner};
+
+use crate::threads::{self, on_thread};
 
 /// A directory for one backup. It is made with the first file, and only its owner may read the files.
 #[derive(Clone, Debug)]
@@ -21,7 +21,6 @@ impl Directory {
         Self(path.into())
     }
 
-    /// Does the work on a thread of its own, because a sync may take seconds.
     fn work<T: Send + 'static>(&self, work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static) -> Stored<'_, T> {
         Box::pin(async move {
             // The files would be those of the working directory.
@@ -29,10 +28,7 @@ impl Directory {
                 return Err(io::Error::new(io::ErrorKind::InvalidInput, "the directory has no name: give a path"));
             }
             let path = self.0.clone();
-            let (sender, receiver) = oneshot::channel();
-            // The caller may have left.
-            ThreadSpawner.spawn("backup-io", Box::new(move || drop(sender.send(work(&path)))))?;
-            receiver.await.map_err(io::Error::other)?
+            on_thread(move || work(&path)).await
         })
     }
 }
@@ -88,6 +84,10 @@ impl Folder for Directory {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
             entries => entries?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect(),
         })
+    }
+
+    fn compute(&self, work: Work) {
+        threads::compute(work);
     }
 
     fn child(&self, name: &str) -> io::Result<Box<dyn Folder>> {

@@ -3,7 +3,7 @@
 use std::io::{self, Read};
 use std::path::Path;
 
-use backup::{BackupError, ENCRYPTED_FILE, Folder, Stored};
+use backup::{BackupError, ENCRYPTED_FILE, Folder, Stored, Work};
 use bytes::Bytes;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, MAX_TAG_LEN, NONCE_LEN, Nonce};
 use ring::hkdf::{HKDF_SHA256, Salt};
@@ -151,6 +151,10 @@ impl Folder for Encrypted {
 
     fn list(&self) -> Stored<'_, Vec<String>> {
         self.folder.list()
+    }
+
+    fn compute(&self, work: Work) {
+        self.folder.compute(work);
     }
 
     fn child(&self, name: &str) -> io::Result<Box<dyn Folder>> {

@@ -3,17 +3,20 @@
 //!
 //! Invariants:
 //! - No file is ever replaced, and a written file is durable.
-//! - Calls do not block, and need no particular runtime: the IO runs on threads of this crate.
+//! - Calls do not block, and need no particular runtime: the IO and the packing run on threads of this crate.
 
 mod directory;
 mod encrypted;
 #[cfg(feature = "s3")]
 mod s3;
+mod temporary;
+mod threads;
 
 pub use directory::Directory;
 pub use encrypted::{Encrypted, Key};
 #[cfg(feature = "s3")]
 pub use s3::S3;
+pub use temporary::TemporaryFile;
 
 /// The options of a folder in S3. Write `..Default::default()` behind the fields that you set.
 #[derive(Clone, Debug, Default)]

@@ -4,5 +4,7 @@
 mod damage;
 mod ends;
 mod model;
+mod resumes;
 mod round_trips;
+mod sorts;
 mod texts;

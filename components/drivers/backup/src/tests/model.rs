@@ -11,14 +11,14 @@ use parking_lot::{Mutex, MutexGuard};
 use proto::backup::{self, Export, Moment, Page};
 use types::reserved::is_reserved;
 use types::seed::Rng;
-use types::{ColumnFamily, Instant, KeyRange};
+use types::{ClusterId, ColumnFamily, Instant, KeyRange};
 
 use crate::cluster::{behind_key, with_ends};
 use crate::create::create_with;
 use crate::error::Result;
 use crate::{
     Backup, BackupOptions, Batch, ClusterAccess, Contents, Failure, MemoryFolder, Pair, Regions, RestoreOptions, Run,
-    Served,
+    Scratch, Served, Stored,
 };
 
 const PAGE_PAIRS: usize = 3;
@@ -122,7 +122,8 @@ impl Model {
 
     pub(super) fn backup_into(&self, folder: &dyn crate::Folder, options: &BackupOptions) -> Result<Contents> {
         let run = Run { id: 0xABC, began_ms: 1_700_000_000_000 };
-        block_on(create_with(&self.cluster(), folder, options, run, CHUNK_BYTES)).map(|backup| backup.contents())
+        block_on(create_with(&self.cluster(), ClusterId(1), folder, options, run, CHUNK_BYTES))
+            .map(|backup| backup.contents())
     }
 
     pub(super) fn backup(&self) -> MemoryFolder {
@@ -132,7 +133,9 @@ impl Model {
     }
 
     pub(super) fn restore(&self, folder: &MemoryFolder, options: RestoreOptions) -> Result<Contents> {
-        block_on(async { crate::restore(&self.cluster(), &Backup::open(folder).await?, &options).await })
+        block_on(async {
+            crate::restore(&self.cluster(), &Backup::open(folder).await?, &MemoryScratch::default(), &options).await
+        })
     }
 
     fn serve<T: Send + 'static>(
@@ -223,6 +226,27 @@ impl Regions for Model {
         let mut state = self.state();
         state.now = state.now + time;
         Box::pin(async {})
+    }
+}
+
+/// Counts the bytes that are read.
+#[derive(Default)]
+pub(super) struct MemoryScratch(pub(super) Mutex<Vec<u8>>, pub(super) Mutex<usize>);
+
+impl Scratch for MemoryScratch {
+    fn name(&self) -> String {
+        "memory".to_owned()
+    }
+
+    fn append(&self, block: Bytes) -> Stored<'_, u64> {
+        let mut file = self.0.lock();
+        file.extend_from_slice(&block);
+        Box::pin(std::future::ready(Ok((file.len() - block.len()) as u64)))
+    }
+
+    fn read(&self, place: u64, bytes: usize) -> Stored<'_, Bytes> {
+        *self.1.lock() += bytes;
+        Box::pin(std::future::ready(Ok(Bytes::copy_from_slice(&self.0.lock()[place as usize..][..bytes]))))
     }
 }
 

@@ -66,3 +66,24 @@ fn only_a_later_range_delete_that_removes_keys_of_the_range_is_noticed() {
     let later = world.run(LongRead::begin(&client)).unwrap();
     world.run(later.check_range_deletes(KeyRange::all())).unwrap();
 }
+
+#[test]
+fn an_interrupted_read_keeps_its_timestamp_for_as_long_as_it_has_lasted() {
+    for (pause, may_go_on) in [(150 * SECOND, true), (250 * SECOND, false)] {
+        let mut world = World::with(&[], GcConfig { life_time: 4 * SECOND, walks: true, ..Default::default() });
+        let client = world.client.clone();
+        let read = world.run(LongRead::resumable(&client, None)).unwrap().unwrap();
+        let at = read.timestamp();
+        world.pass(200 * SECOND);
+        world.run(read.leave());
+        world.pass(pause);
+        let resumed = world.run(LongRead::resumable(&client, Some(at))).unwrap();
+        assert_eq!(resumed.as_ref().map(LongRead::timestamp), may_go_on.then_some(at));
+        world.pass(10 * SECOND);
+        assert_eq!(safe_point(&world) <= at, may_go_on);
+        // The barrier of the first run goes too.
+        resumed.into_iter().for_each(|read| world.run(read.end()));
+        world.pass(2 * SECOND);
+        assert!(safe_point(&world) > at);
+    }
+}

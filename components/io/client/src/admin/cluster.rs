@@ -284,6 +284,14 @@ impl AdminClient {
         self.regions_as(from, limit, Ok).await
     }
 
+    /// The same as values.
+    ///
+    /// # Errors
+    /// See [`pd`](Self::pd).
+    pub async fn regions(&self, from: &[u8], limit: usize) -> Result<Vec<Region>, AskError> {
+        self.regions_as(from, limit, |region| read(Whom::Pd, region)).await
+    }
+
     /// The same in another form. Each page is converted at once, because JSON takes many times the memory.
     pub(super) async fn regions_as<T>(
         &self,

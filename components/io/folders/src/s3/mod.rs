@@ -8,7 +8,7 @@ mod tests;
 use std::ffi::OsString;
 use std::sync::Arc;
 
-use backup::{BackupError, Folder, Stored};
+use backup::{BackupError, Folder, Stored, Work};
 use bytes::Bytes;
 use futures::StreamExt;
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key};
@@ -179,6 +179,10 @@ impl Folder for S3 {
             let paths = found.objects.into_iter().map(|object| object.location).chain(found.common_prefixes);
             Ok(paths.filter(|path| *path != prefix).filter_map(|path| path.filename().map(str::to_owned)).collect())
         })
+    }
+
+    fn compute(&self, work: Work) {
+        crate::threads::compute(work);
     }
 
     fn child(&self, name: &str) -> std::io::Result<Box<dyn Folder>> {
