@@ -9,6 +9,7 @@ use types::range::HexKey;
 use types::{ClusterKind, KeyRange};
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::buffers::Buffers;
 use crate::cluster::Pair;
 use crate::error::BackupError;
 use crate::folder::{Folder, compute, damaged, failed, unreadable};
@@ -82,9 +83,15 @@ impl PartialEq for QuickHash {
 pub(crate) struct ChunkWriter {
     plain: Vec<u8>,
     pairs: u64,
+    buffers: Buffers,
 }
 
 impl ChunkWriter {
+    /// A chunk that will have about so many bytes.
+    pub(crate) fn new(buffers: &Buffers, bytes: usize) -> Self {
+        Self { plain: buffers.take(bytes), pairs: 0, buffers: buffers.clone() }
+    }
+
     pub(crate) fn add(&mut self, key: &[u8], value: &[u8]) {
         let used = self.plain.len();
         let needed = LENGTH_BYTES + key.len() + value.len();
@@ -120,14 +127,15 @@ impl ChunkWriter {
 
     /// The chunk and its file.
     pub(crate) fn pack(self, number: u64) -> (Chunk, Bytes) {
-        let mut packed = Vec::with_capacity(zstd_safe::compress_bound(self.plain.len()));
+        let mut packed = self.buffers.take(zstd_safe::compress_bound(self.plain.len()));
         zstd_safe::compress(&mut packed, &self.plain, LEVEL).expect("the buffer is large enough for any input");
         let plain_bytes = self.plain.len() as u64;
+        drop(self.buffers.share(self.plain));
         let packed_bytes = packed.len() as u64;
         let quick_hash = QuickHash(Arc::new(xxh3_64(&packed).into()));
         (
             Chunk { number, pairs: self.pairs, plain_bytes, packed_bytes, sha256: sha256(&packed), quick_hash },
-            packed.into(),
+            self.buffers.share(packed),
         )
     }
 }
@@ -150,19 +158,28 @@ impl Chunk {
         &self,
         folder: &dyn Folder,
         id: u64,
-        unpack: impl FnOnce(&Self, &[u8]) -> Result<Pairs, String> + Send + 'static,
+        buffers: &Buffers,
+        unpack: impl FnOnce(&Self, &[u8], &Buffers) -> Result<Pairs, String> + Send + 'static,
     ) -> Result<Pairs, BackupError> {
         let file = self.file(id);
-        let packed = folder.get(&file, self.packed_bytes as usize).await;
+        let packed = folder.get_into(&file, self.packed_bytes as usize, buffers).await;
         let packed = packed.map_err(|error| unreadable(folder, &file, &error))?;
         let chunk = self.clone();
-        compute(folder, &file, move || unpack(&chunk, &packed)).await?.map_err(|cause| damaged(folder, &file, cause))
+        let buffers = buffers.clone();
+        let pairs = compute(folder, &file, move || unpack(&chunk, &packed, &buffers)).await?;
+        pairs.map_err(|cause| damaged(folder, &file, cause))
     }
 
     /// The pairs of a file, which must ascend and lie in `range`. The error names the check that has failed.
-    pub(crate) fn unpack(&self, file: &[u8], range: &KeyRange, limits: Limits) -> Result<Pairs, String> {
+    pub(crate) fn unpack(
+        &self,
+        file: &[u8],
+        buffers: &Buffers,
+        range: &KeyRange,
+        limits: Limits,
+    ) -> Result<Pairs, String> {
         let mut last: Option<Vec<u8>> = None;
-        self.unpack_with(file, |key, value| {
+        self.unpack_with(file, buffers, |key, value| {
             if key.len() > limits.key || value.len() > limits.value {
                 return Err("a pair has a key or a value past the limits".to_owned());
             } else if !range.contains(key) {
@@ -179,6 +196,7 @@ impl Chunk {
     pub(crate) fn unpack_with(
         &self,
         file: &[u8],
+        buffers: &Buffers,
         mut check: impl FnMut(&[u8], &[u8]) -> Result<(), String>,
     ) -> Result<Pairs, String> {
         let quick_hash = xxh3_64(file);
@@ -186,8 +204,8 @@ impl Chunk {
             return Err("its SHA-256 differs from the one in the manifest".to_owned());
         }
         self.quick_hash.0.get_or_init(|| quick_hash);
-        // The buffer has the size that the manifest states, and never grows.
-        let mut plain = Vec::with_capacity(self.plain_bytes as usize);
+        // The buffer never grows, whatever the file says.
+        let mut plain = buffers.take(self.plain_bytes as usize);
         let unpacked = zstd_safe::decompress(&mut plain, file);
         unpacked.map_err(|code| format!("it cannot be unpacked ({})", zstd_safe::get_error_name(code)))?;
         if plain.len() as u64 != self.plain_bytes {
@@ -204,7 +222,7 @@ impl Chunk {
         if pairs != self.pairs {
             return Err(format!("it has {pairs} pairs, and the manifest says {}", self.pairs));
         }
-        Ok(Pairs(plain.into()))
+        Ok(Pairs(buffers.share(plain)))
     }
 }
 

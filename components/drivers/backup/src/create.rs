@@ -10,6 +10,7 @@ use proto::backup::Export;
 use types::limits::MAX_KEY_BYTES;
 use types::{ClusterId, ColumnFamily, KeyRange, KeySet, successor};
 
+use crate::buffers::Buffers;
 use crate::chunk::{self, Chunk, ChunkWriter};
 use crate::cluster::{ClusterAccess, Pair, behind_key, behind_part, is_whole, retry, senseless, with_ends};
 use crate::error::{BackupError, Result};
@@ -17,9 +18,9 @@ use crate::folder::{Folder, failed};
 use crate::frame::{self, Need};
 use crate::manifest::{self, Entry, Header, Manifest};
 use crate::meter::{Meter, OnProgress, Pace, Stage};
-use crate::notes::{Notes, cannot_go_on};
+use crate::notes::{Notes, cannot_go_on, is_unfinished};
 use crate::reader::Backup;
-use crate::source::{Scanned, Source};
+use crate::source::{Beginning, Scanned, Source};
 
 /// The bytes of keys and values that a backup reads in a second, unless its options say otherwise.
 pub const DEFAULT_RATE: u64 = 32 << 20;
@@ -105,14 +106,16 @@ pub(crate) async fn create_with<'a>(
     chunk_bytes: usize,
 ) -> Result<Backup<'a>> {
     options.check(cluster)?;
-    if options.resumes {
-        let notes = Notes::open(cluster, folder, id, &options.range, run.began_ms).await?;
-        return write_base(cluster, folder, options, run, chunk_bytes, Vec::new(), Some(notes)).await;
-    }
-    if !folder.is_empty().await.map_err(|error| failed(folder, "", &error))? {
+    let is_empty = folder.is_empty().await.map_err(|error| failed(folder, "", &error))?;
+    let may_write = is_empty || options.resumes && is_unfinished(folder).await?;
+    if !may_write {
         return Err(BackupError::NotEmpty(folder.name()));
     }
-    write_base(cluster, folder, options, run, chunk_bytes, Vec::new(), None).await
+    let notes = match options.resumes {
+        true => Some(Notes::open(cluster, folder, id, &options.range, run.began_ms).await?),
+        false => None,
+    };
+    write_base(cluster, folder, options, run, chunk_bytes, Vec::new(), notes).await
 }
 
 /// Writes the chunks and the manifest, also beside other files. With notes, it goes on behind their earlier work.
@@ -123,36 +126,53 @@ pub(crate) async fn write_base<'a>(
     Run { id, began_ms }: Run,
     chunk_bytes: usize,
     mut needs: Vec<Need>,
-    notes: Option<(Notes<'_>, Option<Manifest>)>,
+    mut notes: Option<Notes<'_>>,
 ) -> Result<Backup<'a>> {
-    let (notes, earlier) = notes.unzip();
-    let earlier = earlier.flatten().map(|work| Backup::of(folder, work));
+    let earlier = notes.as_mut().and_then(|notes| notes.work.take());
     let range = options.range.clone();
     let pace = Pace::new(&*cluster.regions, options.rate)?;
     let workers = chunk::workers(options.workers)?;
-    let done = earlier.as_ref().map_or(Vec::new(), |earlier| earlier.entries(&range));
+    let progress = options.progress.as_ref();
     let mut rest = KeySet::default();
     rest.insert(&range);
-    done.iter().for_each(|entry| rest.remove(&entry.range));
+    earlier.iter().flat_map(|work| &work.entries).for_each(|entry| rest.remove(&entry.range));
     let parts = parts(cluster, Vec::from_iter(rest.ranges())).await?;
-    let header = match &earlier {
-        Some(earlier) => Some(earlier.check_sizes(&done).await.map(|()| earlier.header().clone())?),
-        None => None,
+    let beginning = match earlier.as_ref().and_then(|work| work.header.timestamp) {
+        Some(at) => Beginning::Resumed(at),
+        None if notes.is_some() => Beginning::Resumable,
+        None => Beginning::Once,
     };
-    let moment = notes.as_ref().map(|_| header.as_ref().and_then(|header| header.timestamp));
-    let Some(source) = Source::begin_at(cluster, &range, options.allow_range_deletes, moment).await? else {
+    let Some(source) = Source::begin_at(cluster, &range, options.allow_range_deletes, beginning).await? else {
         return Err(cannot_go_on(folder, "is older than the history of the cluster"));
     };
-    if let Some(Header { began_ms, .. }) = header {
-        Meter::begin(Stage::Resuming { began_ms }, 0, options.progress.as_ref());
-    }
-    let header = header.unwrap_or(Header { id, kind: cluster.kind(), range, began_ms, timestamp: source.timestamp() });
-    let meter = Meter::begin(Stage::Reading, parts.len() as u64, options.progress.as_ref());
-    let chunks = notes.as_ref().map_or(0, Notes::first_chunk).into();
-    let (entries, locked) = Default::default();
-    let copy = Copying { cluster, source, folder, header, pace, meter, chunk_bytes, chunks, entries, locked, notes };
-    let copied = copy.all(done.into_iter().cloned().collect(), parts, workers).await;
-    drop(earlier);
+    let (header, done) = match earlier.map(|work| Backup::of(folder, work)) {
+        Some(earlier) => {
+            Meter::begin(Stage::Resuming { began_ms: earlier.header().began_ms }, 0, progress);
+            // This run answers for the earlier chunks too (K4). The barrier comes first, because this may take hours.
+            if let Err(error) = earlier.verify_with(workers, progress).await {
+                source.leave().await;
+                return Err(error);
+            }
+            (earlier.header().clone(), earlier.manifest().entries.clone())
+        }
+        None => (Header { id, kind: cluster.kind(), range, began_ms, timestamp: source.timestamp() }, Vec::new()),
+    };
+    let copy = Copying {
+        cluster,
+        source,
+        folder,
+        header,
+        pace,
+        meter: Meter::begin(Stage::Reading, parts.len() as u64, progress),
+        chunk_bytes,
+        buffers: Buffers::keeping(),
+        chunks: notes.as_ref().map_or(0, Notes::first_chunk).into(),
+        entries: Mutex::default(),
+        locked: Mutex::default(),
+        notes,
+    };
+    let copied = copy.all(done, parts, workers).await;
+    drop(copy.buffers);
     match copied {
         Ok(()) | Err(BackupError::Refused(_) | BackupError::Usage(_)) => copy.source.end().await,
         Err(_) => copy.source.leave().await,
@@ -210,6 +230,7 @@ struct Copying<'a> {
     pace: Pace<'a>,
     meter: Meter,
     chunk_bytes: usize,
+    buffers: Buffers,
     /// The number of the next chunk.
     chunks: AtomicU64,
     /// The finished entries, and the bytes of their lines.
@@ -350,6 +371,9 @@ impl Copying<'_> {
     async fn add(&self, series: &mut Series, pairs: Vec<Pair>, ends_ms: &[u64]) -> Result<()> {
         let bytes = pairs.iter().map(|(key, value)| (key.len() + value.len()) as u64).sum();
         for ((key, value), end_ms) in with_ends(pairs, ends_ms) {
+            if series.open.len() == 0 {
+                series.open = ChunkWriter::new(&self.buffers, self.chunk_bytes);
+            }
             series.open.add(&key, &value);
             if end_ms > 0 {
                 series.open_ends.add(&key, &end_ms.to_be_bytes());
@@ -378,7 +402,7 @@ impl Copying<'_> {
         let chunk = self.write(std::mem::take(&mut series.open)).await?;
         let ends = self.write(std::mem::take(&mut series.open_ends)).await?;
         let entry = Entry { family: series.family, range, chunk, ends };
-        entry.read(self.folder, &self.header).await?;
+        entry.read(self.folder, &self.header, &self.buffers).await?;
         entry.read_ends(self.folder, &self.header).await?;
         series.entries.push(entry);
         Ok(())

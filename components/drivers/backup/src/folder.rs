@@ -9,6 +9,7 @@ use futures::channel::oneshot;
 use futures::future::{BoxFuture, ready};
 use parking_lot::Mutex;
 
+use crate::buffers::Buffers;
 use crate::error::BackupError;
 
 /// The small requests to a folder that are under way at a time.
@@ -35,6 +36,12 @@ pub trait Folder: Send + Sync {
 
     /// The start of a file: at most `bytes` bytes, and `bytes` is not zero.
     fn get<'a>(&'a self, file: &'a str, bytes: usize) -> Stored<'a, Bytes>;
+
+    /// The same as `get`. The folder may read into one of these buffers.
+    #[doc(hidden)]
+    fn get_into<'a>(&'a self, file: &'a str, bytes: usize, _buffers: &Buffers) -> Stored<'a, Bytes> {
+        self.get(file, bytes)
+    }
 
     /// Writes a new file, and makes it durable. Never replaces a file: that is the error `AlreadyExists`.
     fn put<'a>(&'a self, file: &'a str, content: Bytes) -> Stored<'a, ()>;

@@ -14,10 +14,11 @@
 //!
 //! This crate must never open a file or a socket, read a clock or start a thread.
 //!
-//! Reading order: `chunk`, `frame`, `manifest`, `segment`, `lineage`, `generation`, `reader`; then `cluster`, `source`,
-//! `create`, `notes`, `chain`, `follow`; then `loader`, `replay`, `sort`, `leased`, `restore`; then `transfer` and
-//! `text`.
+//! Reading order: `buffers`, `chunk`, `frame`, `manifest`, `segment`, `lineage`, `generation`, `reader`; then
+//! `cluster`, `source`, `create`, `notes`, `chain`, `follow`; then `loader`, `replay`, `sort`, `leased`, `restore`;
+//! then `transfer` and `text`.
 
+mod buffers;
 mod chain;
 mod chunk;
 mod cluster;
@@ -47,6 +48,7 @@ mod tests;
 mod text;
 mod transfer;
 
+pub use buffers::Buffers;
 pub use chunk::WORKERS;
 pub use cluster::{Batch, ClusterAccess, Failure, Pair, Regions, Served};
 pub use create::{BackupOptions, DEFAULT_RATE, Run, create};

@@ -8,6 +8,7 @@ use types::limits::MAX_KEY_BYTES;
 use types::range::HexKey;
 use types::{ClusterKind, ColumnFamily, KeyRange, Timestamp, hex};
 
+use crate::buffers::Buffers;
 use crate::chunk::{Chunk, FULL_BYTES, Limits, Pairs};
 use crate::error::BackupError;
 use crate::folder::Folder;
@@ -74,7 +75,7 @@ pub(crate) struct Manifest {
     pub(crate) entries: Vec<Entry>,
 }
 
-#[derive(Deserialize, Serialize)]
+#[derive(Clone, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct HeaderLine {
     format: String,
@@ -147,22 +148,29 @@ impl Entry {
     }
 
     /// The checked pairs.
-    pub(crate) async fn read(&self, folder: &dyn Folder, header: &Header) -> Result<Pairs, BackupError> {
+    pub(crate) async fn read(
+        &self,
+        folder: &dyn Folder,
+        header: &Header,
+        buffers: &Buffers,
+    ) -> Result<Pairs, BackupError> {
         let Some(chunk) = &self.chunk else { return Ok(Pairs::default()) };
         let (range, limits) = (self.range.for_users(self.family), Limits::of(header.kind));
-        chunk.read(folder, header.id, move |chunk, file| chunk.unpack(file, &range, limits)).await
+        chunk
+            .read(folder, header.id, buffers, move |chunk, file, buffers| chunk.unpack(file, buffers, &range, limits))
+            .await
     }
 
     /// The checked ends. Each value has eight bytes.
     pub(crate) async fn read_ends(&self, folder: &dyn Folder, header: &Header) -> Result<Pairs, BackupError> {
         let Some(chunk) = &self.ends else { return Ok(Pairs::default()) };
         let (range, limits) = (self.range.clone(), Limits::of(header.kind));
-        let unpack = move |chunk: &Chunk, file: &[u8]| {
-            let ends = chunk.unpack(file, &range, limits)?;
+        let unpack = move |chunk: &Chunk, file: &[u8], buffers: &Buffers| {
+            let ends = chunk.unpack(file, buffers, &range, limits)?;
             let are_whole = ends.iter().all(|(_, end)| end.len() == size_of::<u64>());
             are_whole.then_some(ends).ok_or_else(|| "an end does not have eight bytes".to_owned())
         };
-        chunk.read(folder, header.id, unpack).await
+        chunk.read(folder, header.id, &Buffers::default(), unpack).await
     }
 }
 

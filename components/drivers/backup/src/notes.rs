@@ -48,6 +48,8 @@ pub(crate) struct Notes<'a> {
     began: (u64, Instant),
     /// The notes of earlier runs.
     earlier: u64,
+    /// The work of earlier runs, until this run takes it. Its entries have gaps.
+    pub(crate) work: Option<Manifest>,
     state: Mutex<State>,
 }
 
@@ -58,17 +60,17 @@ struct State {
 }
 
 impl<'a> Notes<'a> {
-    /// Gives the work of earlier runs too, if the folder is not empty. Its entries have gaps.
+    /// Reads the notes of earlier runs, if there are any.
     ///
     /// # Errors
-    /// `NotEmpty` if the folder has anything else than an unfinished backup of this cluster and range.
+    /// `NotEmpty` if they are of another cluster or range, or too old.
     pub(crate) async fn open(
         cluster: &'a ClusterAccess,
         folder: &'a dyn Folder,
         id: ClusterId,
         range: &KeyRange,
         now_ms: u64,
-    ) -> Result<(Self, Option<Manifest>)> {
+    ) -> Result<Self> {
         let birth = match &cluster.transactions {
             Some(client) => retry(|| client.birth()).await?,
             None => Timestamp::ZERO,
@@ -77,30 +79,24 @@ impl<'a> Notes<'a> {
         let mut work = None::<Manifest>;
         let mut notes = 0;
         let mut noted_ms = now_ms;
-        if !folder.is_empty().await.map_err(|error| failed(folder, "", &error))? {
-            if exists(folder, manifest::FILE).await? || !exists(folder, &file_of(0)).await? {
-                return Err(BackupError::NotEmpty(folder.name()));
+        while let Some(text) = frame::read(folder, &file_of(notes)).await? {
+            let (first, header, entries) = decode(&text).map_err(|fault| fault.at(folder, &file_of(notes)))?;
+            if (first.cluster, first.birth) != origin || header.kind != cluster.kind() || header.range != *range {
+                return Err(cannot_go_on(folder, "is of another cluster or range"));
             }
-            while let Some(text) = frame::read(folder, &file_of(notes)).await? {
-                let (first, header, entries) = decode(&text).map_err(|fault| fault.at(folder, &file_of(notes)))?;
-                if (first.cluster, first.birth) != origin || header.kind != cluster.kind() || header.range != *range {
-                    return Err(cannot_go_on(folder, "is of another cluster or range"));
-                }
-                let work =
-                    work.get_or_insert(Manifest { header: header.clone(), needs: Vec::new(), entries: Vec::new() });
-                work.entries.extend(entries);
-                if work.header != header || work.entries.len() > 4 * frame::MAX_ENTRIES {
-                    return Err(damaged(folder, &file_of(notes), "it does not continue the note before".to_owned()));
-                }
-                (notes, noted_ms) = (notes + 1, first.noted_ms);
+            let work = work.get_or_insert(Manifest { header: header.clone(), needs: Vec::new(), entries: Vec::new() });
+            work.entries.extend(entries);
+            if work.header != header || work.entries.len() > 4 * frame::MAX_ENTRIES {
+                return Err(damaged(folder, &file_of(notes), "it does not continue the note before".to_owned()));
             }
+            (notes, noted_ms) = (notes + 1, first.noted_ms);
         }
         if cluster.transactions.is_none() && Duration::from_millis(now_ms.saturating_sub(noted_ms)) > RAW_PAUSE {
             return Err(cannot_go_on(folder, "has stood still for more than a day"));
         }
         let noted = work.as_ref().map_or(0, |work| work.entries.len());
         let state = Mutex::new(State { notes, noted, unnoted: Vec::new() });
-        Ok((Self { cluster, folder, origin, began: (now_ms, cluster.regions.now()), earlier: notes, state }, work))
+        Ok(Self { cluster, folder, origin, began: (now_ms, cluster.regions.now()), earlier: notes, work, state })
     }
 
     pub(crate) fn first_chunk(&self) -> u64 {
@@ -166,18 +162,16 @@ impl<'a> Notes<'a> {
     }
 }
 
-struct Origin {
-    cluster: u64,
-    birth: u64,
-    noted_ms: u64,
+fn decode(text: &[u8]) -> std::result::Result<(FirstLine, Header, Vec<Entry>), Fault> {
+    let (first, others) = frame::decode(text)?;
+    let (first, header) =
+        first.parse(|first: FirstLine| manifest::header(first.backup.clone()).map(|(header, _)| (first, header)))?;
+    Ok((first, header, others.map(|line| line.parse(manifest::entry)).collect::<std::result::Result<_, _>>()?))
 }
 
-fn decode(text: &[u8]) -> std::result::Result<(Origin, Header, Vec<Entry>), Fault> {
-    let (first, others) = frame::decode(text)?;
-    let (origin, header) = first.parse(|FirstLine { cluster, birth, noted_ms, backup, .. }| {
-        Ok((Origin { cluster, birth, noted_ms }, manifest::header(backup)?.0))
-    })?;
-    Ok((origin, header, others.map(|line| line.parse(manifest::entry)).collect::<std::result::Result<_, _>>()?))
+/// Whether a folder has the notes of a backup that is not whole.
+pub(crate) async fn is_unfinished(folder: &dyn Folder) -> Result<bool> {
+    Ok(!exists(folder, manifest::FILE).await? && exists(folder, &file_of(0)).await?)
 }
 
 pub(crate) fn cannot_go_on(folder: &dyn Folder, cause: &str) -> BackupError {

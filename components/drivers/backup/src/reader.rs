@@ -11,6 +11,7 @@ use txn::LeaseRecords;
 use types::range::copied;
 use types::{KeyRange, Timestamp};
 
+use crate::buffers::Buffers;
 use crate::chunk::{Chunk, Pairs, WORKERS};
 use crate::error::{BackupError, Result};
 use crate::folder::{Folder, REQUESTS, child, damaged, path, unreadable};
@@ -28,6 +29,7 @@ pub struct Backup<'a> {
     segments: Vec<Segment>,
     /// The end of the generation before a recent recovery.
     before_recovery: Option<Timestamp>,
+    buffers: Buffers,
 }
 
 impl<'a> Backup<'a> {
@@ -64,7 +66,9 @@ impl<'a> Backup<'a> {
     }
 
     pub(crate) fn of(root: &'a dyn Folder, manifest: Manifest) -> Self {
-        Self { root, child: None, manifest, segments: Vec::new(), before_recovery: None }
+        // The sets of changes need the memory (K15).
+        let buffers = if manifest.has_segments() { Buffers::default() } else { Buffers::keeping() };
+        Self { root, child: None, manifest, segments: Vec::new(), before_recovery: None, buffers }
     }
 
     pub(crate) fn manifest(&self) -> &Manifest {
@@ -157,7 +161,13 @@ impl<'a> Backup<'a> {
     /// # Errors
     /// `Damaged` with the first bad file, `Key`, or `Io`.
     pub async fn verify(&self, progress: Option<&OnProgress>) -> Result<()> {
-        self.check(&self.entries(&self.header().range), None, WORKERS, progress).await.map(drop)
+        self.verify_with(WORKERS, progress).await
+    }
+
+    pub(crate) async fn verify_with(&self, workers: usize, progress: Option<&OnProgress>) -> Result<()> {
+        let checked = self.check(&self.entries(&self.header().range), None, workers, progress).await;
+        self.buffers.free();
+        checked.map(drop)
     }
 
     /// The entries with keys of a range.
@@ -186,10 +196,8 @@ impl<'a> Backup<'a> {
         workers: usize,
         progress: Option<&OnProgress>,
     ) -> Result<BTreeSet<Bytes>> {
-        let files = self.files(entries);
         // First the sizes: they show a missing or cut file without the time that all bytes would take.
-        self.check_sizes(entries).await?;
-        let meter = &Meter::begin(Stage::Verifying, files.iter().map(|(_, chunk)| chunk.user_bytes()).sum(), progress);
+        let meter = &Meter::begin(Stage::Verifying, self.check_sizes(entries).await?, progress);
         let base = entries.iter().map(|entry| async move {
             self.read(entry).await?;
             self.read_ends(entry).await?;
@@ -207,11 +215,15 @@ impl<'a> Backup<'a> {
         in_parallel(workers, segments).try_concat().await
     }
 
-    /// Finds a missing or cut file among those of these entries and of all segments.
-    pub(crate) async fn check_sizes(&self, entries: &[&Entry]) -> Result<()> {
-        in_parallel(REQUESTS, self.files(entries).into_iter().map(|(id, chunk)| self.check_size(id, chunk)))
-            .try_collect()
-            .await
+    /// Finds a missing or cut file among those of these entries and of all segments. Gives the bytes of their keys
+    /// and values.
+    pub(crate) async fn check_sizes(&self, entries: &[&Entry]) -> Result<u64> {
+        let files = self.files(entries);
+        let bytes = files.iter().map(|(_, chunk)| chunk.user_bytes()).sum();
+        in_parallel(REQUESTS, files.into_iter().map(|(id, chunk)| self.check_size(id, chunk)))
+            .try_collect::<()>()
+            .await?;
+        Ok(bytes)
     }
 
     async fn check_size(&self, id: u64, chunk: &Chunk) -> Result<()> {
@@ -229,7 +241,7 @@ impl<'a> Backup<'a> {
 
     /// The checked pairs of an entry.
     pub(crate) async fn read(&self, entry: &Entry) -> Result<Pairs> {
-        entry.read(self.folder(), self.header()).await
+        entry.read(self.folder(), self.header(), &self.buffers).await
     }
 
     /// The checked ends of an entry.

@@ -274,6 +274,17 @@ struct Restore<'a> {
     next_region: Mutex<()>,
     /// The latest time by which a store has expired keys.
     now_ms: AtomicU64,
+    /// The pages whose differences have been written.
+    writes: AtomicU64,
+}
+
+/// The search for the differences of one entry.
+struct Reading<'a> {
+    entry: &'a Entry,
+    /// The finished writes at its start. If no write has followed, the entry was equal.
+    writes_before: u64,
+    /// The pairs of its equal pages.
+    found: Contents,
 }
 
 /// The pairs of one range, in the cluster and in the backup.
@@ -298,7 +309,7 @@ struct EntryScan {
 impl<'a> Restore<'a> {
     fn new(cluster: &'a ClusterAccess, backup: &'a Backup<'a>, scratch: &'a dyn Scratch, pace: Pace<'a>) -> Self {
         let loader = Loader { cluster, pace, meter: Meter::begin(Stage::Writing, 0, None) };
-        let (range, changes, fenced, next_region, now_ms) = Default::default();
+        let (range, changes, fenced, next_region, now_ms, writes) = Default::default();
         Self {
             backup,
             scratch,
@@ -313,6 +324,7 @@ impl<'a> Restore<'a> {
             fenced,
             next_region,
             now_ms,
+            writes,
         }
     }
 
@@ -367,27 +379,60 @@ impl<'a> Restore<'a> {
 
     /// Writes the base of a range with some changes over it, and compares the result.
     async fn part(&mut self, range: KeyRange, changes: ChangeSet, progress: Option<&OnProgress>) -> Result<Contents> {
-        let entries = self.backup.entries(&range);
+        let mut entries = self.backup.entries(&range);
         self.range = range;
         self.changes = changes;
+        let mut equal = Contents::default();
         if self.compared_at.is_none() {
             self.loader.meter = Meter::begin(Stage::Writing, user_bytes(&entries), progress);
-            self.write(&entries).await?;
+            let readings = self.write(&entries).await?;
+            // An entry that was equal after the last write has had its comparison (K7).
+            let writes = *self.writes.get_mut();
+            let (last, earlier): (Vec<_>, _) =
+                readings.into_iter().partition(|reading| reading.writes_before == writes);
+            equal = last.iter().map(|reading| reading.found).sum();
+            entries = earlier.iter().map(|reading| reading.entry).collect();
+            entries.sort_by_key(|entry| (entry.family, &entry.range.start));
         }
         let contents = self.compare(&entries, progress).await;
         // Before the next set takes its memory.
         self.changes = ChangeSet::default();
-        contents
+        Ok(equal + contents?)
     }
 
-    async fn write(&self, entries: &[&Entry]) -> Result<()> {
-        let writes =
-            interleaved(entries, self.workers).into_iter().map(|(entry, border)| self.write_entry(entry, border));
-        in_parallel(self.workers, writes).try_collect().await
+    /// The entries that seem written come last. After an interruption they are then read only once (K21).
+    async fn write(&self, entries: &[&'a Entry]) -> Result<Vec<Reading<'a>>> {
+        let turns = interleaved(entries, self.workers);
+        let looks = turns.iter().enumerate().map(|(at, (entry, _))| async move {
+            Ok::<_, BackupError>((self.replace && self.seems_written(entry).await?).then_some(at))
+        });
+        let written: BTreeSet<Option<usize>> = in_parallel(self.workers, looks).try_collect().await?;
+        let mut readings = Vec::new();
+        for is_written in [false, true] {
+            let turns = turns.iter().enumerate().filter(|(at, _)| written.contains(&Some(*at)) == is_written);
+            // A range with data gets no new region.
+            let writes = turns.map(|(_, (entry, border))| self.write_entry(entry, border.filter(|_| !is_written)));
+            readings.extend(in_parallel(self.workers, writes).try_collect::<Vec<_>>().await?);
+        }
+        Ok(readings)
+    }
+
+    /// Whether the cluster has the entry's last key. A wrong answer costs only time.
+    async fn seems_written(&self, entry: &Entry) -> Result<bool> {
+        // The range of a full chunk ends right behind its last key.
+        let last = match entry.range.end.strip_suffix(&[0]) {
+            Some(last) => Some(copied(last)),
+            None => self.backup.read(entry).await?.iter().last().map(|(key, _)| copied(&key)),
+        };
+        let Some(last) = last.filter(|last| self.range.contains(last)) else { return Ok(false) };
+        let key = KeyRange::new(last.clone(), successor(&last));
+        Ok(first_key(self.loader.cluster, &[entry.family], &key).await?.is_some())
     }
 
     /// Writes the differences. First it makes a region that ends at `border`, unless the cluster has data there.
-    async fn write_entry(&self, entry: &Entry, border: Option<&Bytes>) -> Result<()> {
+    async fn write_entry(&self, entry: &'a Entry, border: Option<&Bytes>) -> Result<Reading<'a>> {
+        let mut reading =
+            Reading { entry, writes_before: self.writes.load(Ordering::SeqCst), found: Contents::default() };
         let cluster = self.loader.cluster;
         // Regions are made in the order of their keys: a later split would end the scatter of its right half.
         let mut turn = OptionFuture::from(border.map(|_| self.next_region.lock())).await;
@@ -401,6 +446,7 @@ impl<'a> Restore<'a> {
             let turn = turn.take().filter(|_| border.is_some());
             let leased = Vec::from_iter(sides.wanted.iter().filter(|pair| sides.lacks_leased(pair)));
             if sides.first_difference(0).is_none() && leased.is_empty() {
+                reading.found = reading.found + sides.contents();
                 continue;
             }
             // Before the new region is made: both parts of a fenced region need no further split.
@@ -418,9 +464,11 @@ impl<'a> Restore<'a> {
                     leased::put_living(client, space, &leased).await?;
                 }
             }
+            // After the write: a read that began during it does not count as a comparison.
+            self.writes.fetch_add(1, Ordering::SeqCst);
         }
         self.loader.meter.add(0, entry.user_bytes());
-        Ok(())
+        Ok(reading)
     }
 
     /// Makes sure that no write of an interrupted restore still takes effect in a range (K8).
@@ -466,10 +514,9 @@ impl<'a> Restore<'a> {
                     None => BackupError::Differs { family: entry.family, key },
                 });
             }
-            let bytes = sides.found.iter().map(|(pair, _)| size(pair)).sum::<usize>() as u64;
-            meter.add(bytes, 0);
-            contents.pairs += sides.found.len() as u64;
-            contents.bytes += bytes;
+            let found = sides.contents();
+            meter.add(found.bytes, 0);
+            contents = contents + found;
         }
         meter.add(0, entry.user_bytes());
         Ok(contents)
@@ -516,6 +563,12 @@ impl EntryScan {
 }
 
 impl Sides {
+    /// What the cluster has.
+    fn contents(&self) -> Contents {
+        let bytes = self.found.iter().map(|(pair, _)| size(pair)).sum::<usize>();
+        Contents { pairs: self.found.len() as u64, bytes: bytes as u64 }
+    }
+
     /// The pairs of the backup that have not expired. A leased pair counts only while the cluster has it (K19).
     fn wanted(&self) -> impl Iterator<Item = EndingPair> + Send {
         let mut ends = self.wanted_ends.iter().peekable();

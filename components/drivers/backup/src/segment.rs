@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use types::range::HexKey;
 use types::{ClusterId, ClusterKind, KeyRange, Timestamp};
 
+use crate::buffers::Buffers;
 use crate::chunk::{Chunk, ChunkWriter, Hash, Limits, Pairs, sha256};
 use crate::error::Result;
 use crate::folder::{Folder, damaged, missing};
@@ -138,7 +139,9 @@ impl Segment {
                 Ok(())
             }
         };
-        chunk.read(folder, self.id, |chunk, file| chunk.unpack_with(file, check)).await
+        chunk
+            .read(folder, self.id, &Buffers::default(), |chunk, file, buffers| chunk.unpack_with(file, buffers, check))
+            .await
     }
 
     pub(crate) fn encode(&self) -> String {

@@ -26,26 +26,37 @@ pub(crate) enum Scanned {
     Locked(Timestamp),
 }
 
+/// How a read gets its timestamp, and whether its barrier outlives an interruption (K21).
+#[derive(Clone, Copy)]
+pub(crate) enum Beginning {
+    /// A new timestamp, which no later run needs.
+    Once,
+    /// A new timestamp, at which a later run may go on.
+    Resumable,
+    /// The timestamp of an earlier run.
+    Resumed(Timestamp),
+}
+
 impl<'a> Source<'a> {
     /// Takes the timestamp, for the reads of a range.
     pub(crate) async fn begin(cluster: &'a ClusterAccess, range: &KeyRange, allow_range_deletes: bool) -> Result<Self> {
-        let source = Self::begin_at(cluster, range, allow_range_deletes, None).await?;
+        let source = Self::begin_at(cluster, range, allow_range_deletes, Beginning::Once).await?;
         Ok(source.expect("a new timestamp is not too old"))
     }
 
-    /// With `resumable`, the barrier outlives an interruption, and an earlier run may name the timestamp (K21). `None`
-    /// if the cluster no longer has that one.
+    /// `None` if the cluster no longer has the timestamp of the earlier run.
     pub(crate) async fn begin_at(
         cluster: &'a ClusterAccess,
         range: &KeyRange,
         allow_range_deletes: bool,
-        resumable: Option<Option<Timestamp>>,
+        beginning: Beginning,
     ) -> Result<Option<Self>> {
         let mut source = Self { cluster, moment: None, allow_range_deletes };
         if let Some(client) = &cluster.transactions {
-            let read = match resumable {
-                None => Some(retry(|| LongRead::begin(client)).await?),
-                Some(earlier) => retry(|| LongRead::resumable(client, earlier)).await?,
+            let read = match beginning {
+                Beginning::Once => Some(retry(|| LongRead::begin(client)).await?),
+                Beginning::Resumable => retry(|| LongRead::resumable(client, None)).await?,
+                Beginning::Resumed(at) => retry(|| LongRead::resumable(client, Some(at))).await?,
             };
             let Some(read) = read else { return Ok(None) };
             source.moment = Some((client, read));

@@ -5,7 +5,7 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use backup::{Folder, Stored, Work};
+use backup::{Buffers, Folder, Stored, Work};
 use bytes::Bytes;
 use runtime::clock::entropy_seed;
 
@@ -53,11 +53,16 @@ impl Folder for Directory {
     }
 
     fn get<'a>(&'a self, file: &'a str, bytes: usize) -> Stored<'a, Bytes> {
+        self.get_into(file, bytes, &Buffers::default())
+    }
+
+    fn get_into<'a>(&'a self, file: &'a str, bytes: usize, buffers: &Buffers) -> Stored<'a, Bytes> {
         let file = file.to_owned();
+        let buffers = buffers.clone();
         self.work(move |directory| {
-            let mut content = Vec::with_capacity(bytes);
+            let mut content = buffers.take(bytes);
             open_regular(&directory.join(file))?.take(bytes as u64).read_to_end(&mut content)?;
-            Ok(content.into())
+            Ok(buffers.share(content))
         })
     }
 

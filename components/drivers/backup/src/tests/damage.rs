@@ -129,7 +129,7 @@ fn a_transactional_backup_has_the_limits_of_transactions() {
     let mut writer = ChunkWriter::default();
     writer.add(&[0; mvcc::MAX_KEY_BYTES + 1], b"");
     let (chunk, file) = writer.pack(0);
-    let is_taken = |kind| chunk.unpack(&file, &KeyRange::all(), Limits::of(kind)).is_ok();
+    let is_taken = |kind| chunk.unpack(&file, &crate::Buffers::default(), &KeyRange::all(), Limits::of(kind)).is_ok();
     assert_eq!([ClusterKind::Raw, ClusterKind::TXN].map(is_taken), [true, false]);
 }
 

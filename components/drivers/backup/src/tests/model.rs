@@ -43,6 +43,9 @@ pub(super) struct State {
     pub(super) delays: usize,
     late: Vec<Write>,
     pub(super) writes: usize,
+    pub(super) written_pairs: usize,
+    /// The pairs in the pages of exports.
+    pub(super) read_pairs: usize,
     /// The most pairs of one write.
     pub(super) entry_pairs: Option<usize>,
     /// Spoils each page of an export.
@@ -75,6 +78,7 @@ impl State {
             return;
         }
         self.writes += 1;
+        self.written_pairs += pairs.len();
         assert!(ends_ms.is_empty() || self.now_ms.is_some());
         for ((key, value), end_ms) in with_ends(pairs, &ends_ms) {
             assert!(region.contains(&key) && !is_reserved(family, &key));
@@ -176,6 +180,7 @@ impl Regions for Model {
             let now_ms = state.now_ms.unwrap_or(0);
             let mut page = Page { at: Some(at), pairs, has_more, ends_ms, now_ms, is_lost: false };
             state.spoil.iter().filter(|_| !is_single).for_each(|spoil| spoil(&mut page));
+            state.read_pairs += page.pairs.len();
             Ok((region, page))
         })
     }

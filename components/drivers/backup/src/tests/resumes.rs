@@ -1,13 +1,13 @@
-//! A backup goes on after an interruption (K21).
+//! A backup or a restore goes on after an interruption (K21).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::executor::block_on;
 use types::seed::Rng;
-use types::{ClusterId, KeyRange};
+use types::{ClusterId, ColumnFamily, KeyRange};
 
-use super::model::{Model, numbered, some_model};
+use super::model::{Model, State, numbered, replacing, some_model};
 use crate::create::create_with;
 use crate::{BackupError, BackupOptions, Failure, Folder, MemoryFolder, RestoreOptions, Run};
 
@@ -68,6 +68,49 @@ fn a_backup_that_is_killed_at_half_reads_the_other_half() {
     assert!(all == 70 && 10 * rest <= 6 * all, "{rest} of {all} requests");
 }
 
+/// 1,000 pairs, their backup in chunks of 45, and a cluster whose restore was killed after half of them.
+fn half_restored() -> (Model, MemoryFolder, Model) {
+    let source = Model::with(numbered(1000, "value"), &["a3", "a7"]);
+    let folder = MemoryFolder::default();
+    let run = Run { id: 7, began_ms: 0 };
+    block_on(create_with(&source.cluster(), ClusterId(1), &folder, &resuming(), run, 670)).unwrap();
+    let target = Model::default();
+    // So the kill leaves a part of a chunk.
+    target.state().entry_pairs = Some(10);
+    let kill = |state: &mut State| (state.written_pairs >= 500).then(|| Failure::Refused("killed".to_owned()));
+    target.state().hook = Some(Box::new(kill));
+    target.restore(&folder, RestoreOptions::default()).unwrap_err();
+    target.state().hook = None;
+    (source, folder, target)
+}
+
+#[test]
+fn a_restore_that_is_killed_at_half_writes_the_other_half_and_reads_each_pair_once() {
+    let (source, folder, target) = half_restored();
+    assert_eq!(target.restore(&folder, replacing()).unwrap().pairs, 1000);
+    assert_eq!(target.data(), source.data());
+    let state = target.state();
+    assert_eq!(state.written_pairs, 1000);
+    assert!((1000..1100).contains(&state.read_pairs), "{}", state.read_pairs);
+}
+
+#[test]
+fn a_pair_that_was_equal_before_the_last_write_is_compared_again() {
+    let (source, folder, target) = half_restored();
+    let key = |key: &'static str| (ColumnFamily::Default, key.into());
+    target.state().data = source.data();
+    target.state().data.insert(key("a998"), "other".into());
+    let writes = target.state().writes;
+    target.state().hook = Some(Box::new(move |state| {
+        if state.writes > writes {
+            state.data.insert(key("a00"), "of a client".into());
+        }
+        None
+    }));
+    let differs = BackupError::Differs { family: ColumnFamily::Default, key: "a00".into() };
+    assert_eq!(target.restore(&folder, replacing()), Err(differs));
+}
+
 #[test]
 fn only_the_same_backup_goes_on() {
     let (source, folder) = interrupted();
@@ -90,12 +133,15 @@ fn only_the_same_backup_goes_on() {
 
 #[test]
 fn a_lost_or_damaged_file_of_the_earlier_run_is_named_before_any_work() {
-    for (ending, is_lost) in [(".zst", true), (".zst", false), ("1.jsonl", false)] {
+    let lose: fn(&[u8]) -> Option<Vec<u8>> = |_| None;
+    let cut = |content: &[u8]| Some(content[1..].to_vec());
+    let change = |content: &[u8]| Some([&content[1..], &content[..1]].concat());
+    for (ending, damage) in [(".zst", lose), (".zst", cut), (".zst", change), ("1.jsonl", cut)] {
         let (source, folder) = interrupted();
         let (file, content) = folder.files().into_iter().find(|(file, _)| file.ends_with(ending)).unwrap();
         block_on(folder.remove(&file)).unwrap();
-        if !is_lost {
-            block_on(folder.put(&file, content.slice(1..))).unwrap();
+        if let Some(damaged) = damage(&content) {
+            block_on(folder.put(&file, damaged.into())).unwrap();
         }
         let before = folder.files();
         let error = source.backup_into(&folder, &resuming()).unwrap_err();
