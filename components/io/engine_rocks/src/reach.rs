@@ -21,14 +21,11 @@ pub(crate) struct Reach {
 
 impl Reach {
     pub(crate) fn encode(self) -> Vec<u8> {
-        Writer::record(VERSION).u64(self.number).u64(self.bytes).seal(crc32fast::hash)
+        encode([self.number, self.bytes])
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let (_, mut reader) = Reader::open("reach", VERSION, bytes, crc32fast::hash)?;
-        let reach = Self { number: reader.u64()?, bytes: reader.u64()? };
-        reader.finish()?;
-        Ok(reach)
+        decode(bytes).map(|[number, bytes]| Self { number, bytes })
     }
 
     /// Reads a note. A note that a power cut left unreadable tells nothing.
@@ -39,8 +36,42 @@ impl Reach {
     /// Overwrites a note in place, which needs no space. The note may reach the disk at any moment from here on, so the
     /// bytes that it counts must be there before.
     pub(crate) fn write(self, note: &Path) -> io::Result<()> {
-        File::options().create(true).truncate(false).write(true).open(note)?.write_all_at(&self.encode(), 0)
+        overwrite(note, &self.encode())
     }
+}
+
+/// Up to which of RocksDB's sequence numbers the writes are on disk. Its note has the form of a [`Reach`] of file 0.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct SyncedWrites {
+    pub sequence: u64,
+}
+
+impl SyncedWrites {
+    /// As [`Reach::read`].
+    pub(crate) fn read(note: &Path) -> Option<Self> {
+        let [_, sequence] = decode(&fs::read(note).ok()?).ok()?;
+        Some(Self { sequence })
+    }
+
+    /// As [`Reach::write`].
+    pub(crate) fn write(self, note: &Path) -> io::Result<()> {
+        overwrite(note, &encode([0, self.sequence]))
+    }
+}
+
+fn encode([first, second]: [u64; 2]) -> Vec<u8> {
+    Writer::record(VERSION).u64(first).u64(second).seal(crc32fast::hash)
+}
+
+fn decode(bytes: &[u8]) -> Result<[u64; 2], DecodeError> {
+    let (_, mut reader) = Reader::open("reach", VERSION, bytes, crc32fast::hash)?;
+    let numbers = [reader.u64()?, reader.u64()?];
+    reader.finish()?;
+    Ok(numbers)
+}
+
+fn overwrite(note: &Path, bytes: &[u8]) -> io::Result<()> {
+    File::options().create(true).truncate(false).write(true).open(note)?.write_all_at(bytes, 0)
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use engine::{Durability, EngineError, Entry, HardState, LogBatch, LogEngine, LogOp};
 use engine_rocks::{LogEngineConfig, RocksLogEngine};
-use slog::{Drain, Logger, Never, OwnedKVList, Record, o};
+use slog::Level;
 use tempfile::TempDir;
 use types::{LogIndex, PeerId, RegionId, Term};
 
@@ -69,19 +69,6 @@ fn small_syncs_seldom_make_the_file_longer() {
     assert_eq!([growths(20_000, false), growths(1_000, true)], [200, 200], "large syncs; a disk that is low on space");
 }
 
-/// Fails at the warning of an unfinished write.
-struct NoCut;
-
-impl Drain for NoCut {
-    type Ok = ();
-    type Err = Never;
-
-    fn log(&self, record: &Record<'_>, _: &OwnedKVList) -> Result<(), Never> {
-        assert!(!record.msg().to_string().contains("cut off"));
-        Ok(())
-    }
-}
-
 #[test]
 fn the_zeros_of_a_killed_process_go_without_a_warning() {
     let [running, killed] = [(); 2].map(|()| TempDir::new().unwrap());
@@ -89,7 +76,7 @@ fn the_zeros_of_a_killed_process_go_without_a_warning() {
     (1..=50).for_each(|index| append(&log, entry(index)));
     copy(running.path(), killed.path());
     assert!(std::fs::read(only_file(killed.path())).unwrap().ends_with(&[0; 100_000]));
-    let logger = Logger::root(NoCut, o!());
+    let logger = observe::closure_logger(Level::Trace, |_, line| assert!(!line.contains("cut off"), "{line}"));
     assert_eq!(last_entry(&RocksLogEngine::open(killed.path(), &LogEngineConfig::default(), logger).unwrap()), 50);
 }
 

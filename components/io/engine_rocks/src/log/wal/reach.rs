@@ -13,12 +13,12 @@ use parking_lot::Mutex;
 
 use super::Log;
 use crate::format::sync_directory;
-use crate::reach::Reach;
+use crate::reach::{Reach, SyncedWrites};
 
 const FILE: &str = "REACH_WAL";
 /// The note's name in directories of earlier releases.
 const EARLIER_FILE: &str = "LOG_REACH";
-/// This note has a sequence number in place of a length. It is never forgotten, because no start cuts a synced write.
+/// This note is never forgotten, because no start cuts a synced write.
 const SYNCED_FILE: &str = "REACH_SYNCED";
 
 /// After so many writes that waited for the disk the note is written anew.
@@ -46,7 +46,7 @@ impl ReachNotes {
 }
 
 fn note(directory: &Path, synced_to: u64) -> io::Result<()> {
-    Reach { number: 0, bytes: synced_to }.write(&directory.join(SYNCED_FILE))?;
+    SyncedWrites { sequence: synced_to }.write(&directory.join(SYNCED_FILE))?;
     let Some((number, path)) = Log::find(directory)?.files.pop() else { return Ok(()) };
     // The file may be new, and must be on disk before a note that names it.
     File::open(path)?.sync_data()?;
@@ -55,7 +55,7 @@ fn note(directory: &Path, synced_to: u64) -> io::Result<()> {
 
 /// Whether the log and the tables, which are complete up to a sequence number, lack writes that were on disk.
 pub(super) fn missing_writes(directory: &Path, log: &Log, complete_to: u64) -> Option<String> {
-    let synced_to = Reach::read(&directory.join(SYNCED_FILE))?.bytes;
+    let synced_to = SyncedWrites::read(&directory.join(SYNCED_FILE))?.sequence;
     let path = log.files.last()?.1.display();
     (complete_to < synced_to)
         .then(|| format!("{path} ends at sequence number {complete_to}, and had {synced_to} or more on disk"))
