@@ -19,7 +19,7 @@ use crate::support::ledger::Ledger;
 use crate::support::placement::Placement;
 use crate::support::settings::{pause, seed, short_or_long};
 use crate::support::wait::until;
-use crate::support::{Cluster, ClusterShape, program, run};
+use crate::support::{Cluster, ClusterShape, http, program, run};
 
 /// A prefix in each region of the default shape.
 const PREFIXES: [&str; 6] = ["b", "f", "j", "o", "t", "y"];
@@ -139,18 +139,24 @@ fn a_killed_backup_goes_on_at_its_first_timestamp() {
         let words = ["backup", "create", folder, "--rate", "1MB", "--workers", "1"];
         let mut first = cluster.start_ctl(&cluster.endpoints(), &words);
         first.wait_for("that takes about");
+        let has_barrier = async || {
+            let state = http::json(&cluster.endpoints()[0], "/pd/api/v1/gc/safepoint").await.unwrap();
+            state.to_string().contains("raftyard-backup-")
+        };
         let noted = async || fs::metadata(path.join("unfinished-000002.jsonl")).map_err(|error| error.to_string());
         until("two regions are noted", noted).await;
         first.signal(libc::SIGKILL);
         assert!(!first.end().0.success(), "the kill has come too late");
+        assert!(has_barrier().await, "the barrier outlives the kill");
         cluster.ctl(&["put", "y-0007", "later"]).unwrap();
 
         let (status, said) = refusal(&cluster, &["backup", "create", folder, "--prefix", "b"]);
         assert!(status == 4 && said.contains("of another cluster or range"), "{said}");
         let said = cluster.ctl(&["backup", "create", folder]).unwrap();
         assert!(said.contains("this run finishes it") && said.contains("made and verified"), "{said}");
+        assert!(said.contains(" MiB: that takes about"), "the estimate knows of the import: {said}");
         assert!(!path.join("unfinished-000000.jsonl").exists());
-        assert!(!cluster.ctl(&["hold", "--json"]).unwrap().contains("raftyard-backup-"), "no barrier stays");
+        assert!(!has_barrier().await, "no barrier stays");
         drop(cluster);
         for (_, lines) in restored(folder).await {
             assert!(lines == rows);
@@ -264,6 +270,7 @@ fn a_follower_waits_for_its_cluster_and_for_the_first_write() {
             Ok::<_, txn::Error>(())
         };
         until("a commit", async || client.transact(put).await.map_err(|error| error.to_string())).await;
+        follower.wait_for("that takes about");
         follower.wait_for("saved up to");
     });
 }

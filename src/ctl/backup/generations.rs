@@ -1,5 +1,6 @@
 //! `raftyard ctl backup follow` and `list`.
 
+use std::io;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use types::range::HexKey;
 use types::{ClusterId, ClusterKind, Timestamp};
 
 use super::args::{FolderArgs, FollowArgs};
-use super::{Bulk, Connected, new_run, open, progress, tell_of_etcd_keys, time};
+use super::{Bulk, Connected, failed, new_run, open, progress, tell_of_etcd_keys, time};
 use crate::ctl::error::CtlError;
 use crate::ctl::output::{left, printable, table};
 use crate::hints;
@@ -37,7 +38,12 @@ impl Bulk<'_> {
         if was_open {
             return Err(CtlError::Usage(NO_KIND.to_owned()));
         }
-        self.set_speed(&args.copy, &mut base).await;
+        let speed = self.set_speed(&args.copy, &mut base).await;
+        // Only for the first base: a generation that goes on is better than none.
+        let unreadable = |error: io::Error| error.downcast().unwrap_or_else(failed(folder.name().as_ref()));
+        if folder.is_empty().await.map_err(unreadable)? {
+            self.plan(&cluster, speed, &base).await?;
+        }
         tell_of_etcd_keys(self.admin, &cluster, &base.range).await;
         let FollowArgs { once, every: period, renew, keep, hold, .. } = *args;
         let options =

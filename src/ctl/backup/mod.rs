@@ -162,21 +162,28 @@ impl Bulk<'_> {
         speed
     }
 
+    /// Tells the expected time of a backup or a base, and refuses one that cannot end (K23).
+    async fn plan(&self, cluster: &ClusterAccess, speed: Speed, options: &BackupOptions) -> Result<(), BackupError> {
+        // The question of a limited user would be refused, with a line in the audit log.
+        if self.admin.is_caller_limited() {
+            return Ok(());
+        }
+        match Census::of(self.admin, cluster.kind(), &options.range).await {
+            Ok(census) => {
+                census.check(self.output.keys)?;
+                hints::tell(&speed.of_backup(census.bytes, options.rate));
+            }
+            Err(error) => hints::tell(&format!("the time of the backup is not known: {}", error.cause())),
+        }
+        Ok(())
+    }
+
     async fn create(&self, args: &CopyArgs) -> Result<(), CtlError> {
         let folder = open(&args.folder)?;
         let mut options = self.backup_options(args)?;
         let Connected { cluster, output, .. } = self.connect(ClusterKind::Raw).await?;
         let speed = self.set_speed(args, &mut options).await;
-        // The question of a limited user would be refused, with a line in the audit log.
-        if !self.admin.is_caller_limited() {
-            match Census::of(self.admin, cluster.kind(), &options.range).await {
-                Ok(census) => {
-                    census.check(self.output.keys)?;
-                    hints::tell(&speed.of_backup(census.bytes, options.rate));
-                }
-                Err(error) => hints::tell(&format!("the time of the backup is not known: {}", error.cause())),
-            }
-        }
+        self.plan(&cluster, speed, &options).await?;
         options.resumes = true;
         options.progress = Some(progress::listener());
         let id = ClusterId(output.cluster.unwrap_or_default());

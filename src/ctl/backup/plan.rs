@@ -18,7 +18,10 @@ const READ_RATE: u64 = 16 << 20;
 const WRITE_RATE: u64 = 5 << 20;
 /// The ranges that a refusal proposes fill their manifests to this share: the data grow, and the sizes are estimates.
 const RANGE_SHARE: f64 = 0.7;
+/// The census takes the regions in pages, so it holds few of them, and ends with the range.
 const PAGE_REGIONS: usize = 1024;
+/// A store that is silent for so long is left out of the estimate.
+const USAGE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The speed of a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,6 +63,8 @@ impl Speed {
 #[derive(Debug, Default)]
 pub(super) struct Census {
     pub bytes: u64,
+    /// The most replicas of one region.
+    replicas: usize,
     /// How many manifests they fill.
     manifests: f64,
     /// Where to cut them into backups that fit.
@@ -74,7 +79,8 @@ impl Census {
         let mut from = Some(stored.start.clone());
         while let Some(start) = from.take() {
             for region in admin.regions(&start, PAGE_REGIONS).await? {
-                let Region { start_key, end_key, approximate_size, .. } = region;
+                let Region { start_key, end_key, approximate_size, peers, .. } = region;
+                census.replicas = census.replicas.max(peers.len());
                 let border = if is_raw { start_key.0 } else { mvcc::key::decode(&start_key.0).unwrap_or_default() };
                 // The sizes are rounded up to MiB, so an empty region has one.
                 census.add(border, if approximate_size > 1 { approximate_size << 20 } else { 0 });
@@ -83,6 +89,13 @@ impl Census {
                     break;
                 }
             }
+        }
+        // The reports lag behind an import by a minute. The stores know their present sizes, but only by prefix.
+        if *range == KeyRange::prefix(&range.start)
+            && let Ok((usage, _)) = admin.with_timeout(USAGE_TIMEOUT).usage(&range.start, false, USAGE_TIMEOUT).await
+        {
+            let all = usage.other.bytes + usage.prefixes.iter().map(|row| row.amount.bytes).sum::<u64>();
+            census.bytes = census.bytes.max(all / census.replicas.max(1) as u64);
         }
         Ok(census)
     }

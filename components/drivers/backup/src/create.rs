@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use futures::TryStreamExt;
+use futures::future::OptionFuture;
 use layer::in_parallel;
 use parking_lot::Mutex;
 use proto::backup::Export;
@@ -18,7 +19,7 @@ use crate::folder::{Folder, failed};
 use crate::frame::{self, Need};
 use crate::manifest::{self, Entry, Header, Manifest};
 use crate::meter::{Meter, OnProgress, Pace, Stage};
-use crate::notes::{Notes, cannot_go_on, is_unfinished};
+use crate::notes::{Notes, cannot_go_on, is_unfinished, of_earlier_run};
 use crate::reader::Backup;
 use crate::source::{Beginning, Scanned, Source};
 
@@ -111,10 +112,8 @@ pub(crate) async fn create_with<'a>(
     if !may_write {
         return Err(BackupError::NotEmpty(folder.name()));
     }
-    let notes = match options.resumes {
-        true => Some(Notes::open(cluster, folder, id, &options.range, run.began_ms).await?),
-        false => None,
-    };
+    let notes = options.resumes.then(|| Notes::open(cluster, folder, id, &options.range, run.began_ms));
+    let notes = OptionFuture::from(notes).await.transpose().map_err(|error| of_earlier_run(folder, error))?;
     write_base(cluster, folder, options, run, chunk_bytes, Vec::new(), notes).await
 }
 
@@ -151,7 +150,7 @@ pub(crate) async fn write_base<'a>(
             // This run answers for the earlier chunks too (K4). The barrier comes first, because this may take hours.
             if let Err(error) = earlier.verify_with(workers, progress).await {
                 source.leave().await;
-                return Err(error);
+                return Err(of_earlier_run(folder, error));
             }
             (earlier.header().clone(), earlier.manifest().entries.clone())
         }

@@ -174,6 +174,14 @@ pub(crate) async fn is_unfinished(folder: &dyn Folder) -> Result<bool> {
     Ok(!exists(folder, manifest::FILE).await? && exists(folder, &file_of(0)).await?)
 }
 
+/// An unfinished backup has no copy from which a damaged file could come again, so it needs another way out.
+pub(crate) fn of_earlier_run(folder: &dyn Folder, error: BackupError) -> BackupError {
+    match error {
+        BackupError::Damaged { file, cause } => cannot_go_on(folder, &format!("cannot use {file} ({cause})")),
+        other => other,
+    }
+}
+
 pub(crate) fn cannot_go_on(folder: &dyn Folder, cause: &str) -> BackupError {
     BackupError::NotEmpty(format!("{}, whose unfinished backup {cause},", folder.name()))
 }

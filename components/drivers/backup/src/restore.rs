@@ -419,14 +419,16 @@ impl<'a> Restore<'a> {
 
     /// Whether the cluster has the entry's last key. A wrong answer costs only time.
     async fn seems_written(&self, entry: &Entry) -> Result<bool> {
-        // The range of a full chunk ends right behind its last key.
+        let (cluster, family) = (self.loader.cluster, [entry.family]);
+        // The range of a full chunk ends right behind its last key. Another chunk must be read.
         let last = match entry.range.end.strip_suffix(&[0]) {
             Some(last) => Some(copied(last)),
+            None if first_key(cluster, &family, &entry.range.intersect(&self.range)).await?.is_none() => None,
             None => self.backup.read(entry).await?.iter().last().map(|(key, _)| copied(&key)),
         };
         let Some(last) = last.filter(|last| self.range.contains(last)) else { return Ok(false) };
         let key = KeyRange::new(last.clone(), successor(&last));
-        Ok(first_key(self.loader.cluster, &[entry.family], &key).await?.is_some())
+        Ok(first_key(cluster, &family, &key).await?.is_some())
     }
 
     /// Writes the differences. First it makes a region that ends at `border`, unless the cluster has data there.

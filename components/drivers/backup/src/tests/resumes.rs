@@ -145,7 +145,7 @@ fn a_lost_or_damaged_file_of_the_earlier_run_is_named_before_any_work() {
         }
         let before = folder.files();
         let error = source.backup_into(&folder, &resuming()).unwrap_err();
-        assert!(matches!(&error, BackupError::Damaged { file: named, .. } if named.ends_with(&file)), "{error}");
+        assert!(matches!(&error, BackupError::NotEmpty(cause) if cause.contains(&file)), "{error}");
         assert_eq!(folder.files(), before);
     }
 }
