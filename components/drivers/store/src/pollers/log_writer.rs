@@ -82,7 +82,7 @@ impl LogWriter {
     pub(super) fn write_synced(&self, round: RaftRound) -> Result<(Vec<Written>, Duration), StoreError> {
         let RaftRound { mut persists, charge, splits, split_answers } = round;
         // A stable sort: the writes of one region keep their order (D1).
-        persists.sort_by_key(|persist| persist.region);
+        persists.sort_by_cached_key(|persist| persist.region);
         let mut batch = LogBatch { ops: Vec::with_capacity(persists.len()) };
         let mut written: Vec<Written> = Vec::with_capacity(persists.len());
         let mut bytes = 0;

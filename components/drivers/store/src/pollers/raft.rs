@@ -1,7 +1,6 @@
 //! Rounds of raft: step many regions, write all their entries and hard states in one synced batch, and then send the
 //! messages that waited for the write (D1).
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -310,28 +309,20 @@ impl RaftPoller {
         if self.round.is_empty() {
             return Ok(());
         }
-        // An actor and the one that replaced it can be in one round: the region's id alone does not tell them apart.
-        let key = |actor: &RaftActor| (actor.id(), actor.generation());
-        let mut positions: BTreeMap<_, _> = actors.iter().enumerate().map(|(at, actor)| (key(actor), at)).collect();
+        let mut by_region: Vec<(RegionId, usize)> = actors.iter().map(|actor| actor.id()).zip(0..).collect();
+        by_region.sort_unstable_by_key(|(region, _)| *region);
         while !self.round.is_empty() {
             let (written, took) = self.writer.write_synced(std::mem::take(&mut self.round))?;
             self.last_write = took;
             runtime::wakes::together(|| -> Result<(), StoreError> {
-                // Every write comes from an actor of this round.
-                let places: Vec<usize> =
-                    written.iter().map(|write| positions[&(write.region, write.generation)]).collect();
+                let places: Vec<usize> = written.iter().map(|write| place_of(write, actors, &by_region)).collect();
                 for (turn, Written { region, generation, ready }) in written.into_iter().enumerate() {
                     // Other threads have used the processor's caches during the sync.
                     prefetch::upcoming(&places[turn + 1..], |at, depth| actors[*at].prefetch(depth));
-                    let at = places[turn];
-                    let actor = &mut actors[at];
+                    let actor = &mut actors[places[turn]];
                     self.current = region;
                     self.take(actor, Input::Completed(generation, Completion::Persisted { ready }))?;
                     self.finish(actor)?;
-                    // A resting peer may have started a new `RawNode`, which may already have asked for a write.
-                    if actor.generation() != generation {
-                        positions.entry(key(actor)).or_insert(at);
-                    }
                 }
                 Ok(())
             })?;
@@ -340,6 +331,15 @@ impl RaftPoller {
         }
         Ok(())
     }
+}
+
+/// The place of the actor that has asked for a write. `by_region` has the places of all actors, sorted.
+fn place_of(write: &Written, actors: &[Box<RaftActor>], by_region: &[(RegionId, usize)]) -> usize {
+    let first = by_region.partition_point(|(region, _)| *region < write.region);
+    let mut places = by_region[first..].iter().take_while(|(region, _)| *region == write.region).map(|(_, at)| *at);
+    // An actor and the one that replaced it can be in one round: the region's id alone does not tell them apart.
+    let place = places.find(|at| actors[*at].generation() == write.generation);
+    place.expect("a peer starts no new machine before the writes of the last one are complete (D10)")
 }
 
 impl Handler<RaftActor> for RaftPoller {

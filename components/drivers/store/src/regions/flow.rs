@@ -1,6 +1,7 @@
 //! Counts the reads and writes of each region, and lists the regions that had any. So no reader of the counts walks
 //! over all regions.
 
+use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,7 +14,7 @@ use types::{Instant, KeyRange, RegionId};
 
 use super::effort::EffortMeter;
 use super::ends::EndBound;
-use super::samples::Samples;
+use super::samples::{SampledKeys, Samples};
 use super::served::{RequestKind, Served, ServedRequests};
 
 /// What passed through a region on this store since the store was opened.
@@ -193,7 +194,7 @@ impl Counters {
         self.note_request(kind, range);
     }
 
-    fn note_request(&self, kind: Option<RequestKind>, keys: impl FnOnce() -> KeyRange) {
+    fn note_request<K: Borrow<KeyRange>>(&self, kind: Option<RequestKind>, keys: impl FnOnce() -> K) {
         self.requests.fetch_add(1, Ordering::Relaxed);
         if let Some(kind) = kind {
             self.served.note(kind);
@@ -206,7 +207,7 @@ impl Counters {
     }
 
     /// What the requests since the last call were about.
-    pub(crate) fn take_samples(&self) -> Vec<KeyRange> {
+    pub(crate) fn take_samples(&self) -> SampledKeys {
         self.samples.lock().take()
     }
 
@@ -342,7 +343,7 @@ impl Flows {
     /// Counts a request that writes. A client may name any region, so a region without counters gets none.
     pub(crate) fn note_write(&self, region: RegionId, kind: Option<RequestKind>, keys: &KeyRange) {
         if let Some(counters) = self.regions.read().get(&region) {
-            counters.note_request(kind, || keys.clone());
+            counters.note_request(kind, || keys);
         }
     }
 
@@ -373,7 +374,7 @@ mod tests {
         let expected = RegionFlow { written_keys: 2, written_bytes: 30, read_keys: 5, read_bytes: 70, requests: 2 };
         assert_eq!(counters.flow(), expected);
         assert_eq!(counters.flow().since(RegionFlow { read_keys: 4, ..expected }).read_keys, 1);
-        assert_eq!(counters.take_samples(), [KeyRange::new("a", "b"), KeyRange::new("c", "d")]);
+        assert_eq!(counters.take_samples().ranges(), [KeyRange::new("a", "b"), KeyRange::new("c", "d")]);
     }
 
     #[test]

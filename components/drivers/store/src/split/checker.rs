@@ -247,7 +247,8 @@ impl SplitChecker {
         let checks = config.busy_checks.max(1);
         if let Some(ids) = ids
             && watch.busy >= checks
-            && let keys = self.store.borders_near(load::split_key(&region.range, &samples), &region.range, 1)?
+            && let keys =
+                self.store.borders_near(load::split_key(&region.range, &samples.ranges()), &region.range, 1)?
             && keys.first().is_some_and(|key| watch.strained >= checks || !self.layers.is_costly_border(key))
         {
             self.begin(&*ids, counters, region, keys, SplitCause::Load);

@@ -206,7 +206,7 @@ impl LogEngine for RocksLogEngine {
                 self.zeros.synced(self.db.path(), bytes);
             }
         }
-        self.dead_bytes.fetch_add(self.table.publish(records), Ordering::Relaxed);
+        self.dead_bytes.fetch_add(self.table.publish(&records), Ordering::Relaxed);
         drop(regions);
         if frees_space { self.flush() } else { Ok(()) }
     }

@@ -127,12 +127,13 @@ impl RegionTable {
     }
 
     /// Takes over what was written. Returns about how many bytes the logs have become shorter.
-    pub(crate) fn publish(&self, records: Vec<(RegionId, RegionRecord)>) -> u64 {
+    pub(crate) fn publish(&self, records: &[(RegionId, RegionRecord)]) -> u64 {
         let mut table = self.regions.write();
         let mut deleted = 0;
-        for (region, record) in records.into_iter().filter(|(_, record)| !record.is_empty()) {
-            let old = table.insert(region, record).unwrap_or_default();
+        for (region, record) in records.iter().filter(|(_, record)| !record.is_empty()) {
+            let old = table.entry(*region).or_default();
             deleted += old.bytes().saturating_sub(record.bytes());
+            *old = *record;
         }
         deleted
     }

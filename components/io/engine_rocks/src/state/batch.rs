@@ -47,8 +47,9 @@ fn put_run(out: &mut WriteBatch, db: &DB, run: &[StateOp]) {
 /// key.
 fn sorted(run: &[StateOp]) -> impl Iterator<Item = &StateOp> {
     let mut order: Vec<(u128, usize)> = run.iter().map(rank_of).zip(0..).collect();
-    order.sort_unstable_by(|&(left_rank, left), &(right_rank, right)| {
-        left_rank.cmp(&right_rank).then_with(|| place_of(&run[left]).cmp(&place_of(&run[right]))).then(left.cmp(&right))
+    // A stable sort, which also finds the apply states in order at the end.
+    order.sort_by(|&(left_rank, left), &(right_rank, right)| {
+        left_rank.cmp(&right_rank).then_with(|| place_of(&run[left]).cmp(&place_of(&run[right])))
     });
     order.into_iter().map(|(_, place)| &run[place])
 }

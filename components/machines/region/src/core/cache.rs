@@ -51,7 +51,7 @@ impl EntryCache {
             Some(first) if index >= first => usize::try_from(index.0 - first.0).unwrap_or(usize::MAX),
             _ => usize::MAX,
         };
-        self.entries.iter().skip(skip)
+        self.entries.range(skip.min(self.entries.len())..)
     }
 
     /// Replaces everything from the first one's index on. Returns the bytes that were replaced.

@@ -10,21 +10,26 @@ use crate::contract::{DropReason, Dropped, Effect, Note, RegionMessage};
 
 impl Core {
     /// A message from this peer.
+    #[inline]
     pub(crate) fn message_to(&self, to: Peer, raft: Message, note: Option<Note>) -> Box<RegionMessage> {
-        Box::new(RegionMessage {
-            region: self.descriptor.id,
-            from: self.peer,
-            to,
-            epoch: self.descriptor.epoch,
-            raft,
-            note,
-            range: None,
-            range_changes: RangeChanges::default(),
-            is_disk_full: self.is_disk_full(),
-            is_disk_spent: self.disk_usage() == engine::DiskUsage::Spent,
-            is_damaged: self.is_damaged(),
-            fortification: None,
-        })
+        // The memory comes first, so that the message is built there, and not copied from the stack.
+        Box::write(
+            Box::new_uninit(),
+            RegionMessage {
+                region: self.descriptor.id,
+                from: self.peer,
+                to,
+                epoch: self.descriptor.epoch,
+                raft,
+                note,
+                range: None,
+                range_changes: RangeChanges::default(),
+                is_disk_full: self.is_disk_full(),
+                is_disk_spent: self.disk_usage() == engine::DiskUsage::Spent,
+                is_damaged: self.is_damaged(),
+                fortification: None,
+            },
+        )
     }
 
     /// Sends a note at once.

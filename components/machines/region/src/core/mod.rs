@@ -196,6 +196,12 @@ impl Core {
 
     /// Returns the log engine's error, if a read for raft has failed.
     pub(crate) fn check_storage(&self) -> Result<(), RegionError> {
+        if self.storage().has_failed() { self.take_storage_failure() } else { Ok(()) }
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn take_storage_failure(&self) -> Result<(), RegionError> {
         self.storage().take_failure().map_or(Ok(()), |error| Err(error.into()))
     }
 

@@ -55,8 +55,22 @@ impl Core {
         self.node.raft.lead_transferee.is_some()
     }
 
-    /// Adopts raft's role, term and leader. Returns the old and the new state, if they differ.
-    pub(crate) fn adopt_soft_state(&mut self) -> Option<(SoftState, SoftState)> {
+    /// Whether raft's role, term or leader is not adopted yet.
+    #[inline]
+    pub(crate) fn has_new_soft_state(&self) -> bool {
+        self.raft_soft_state() != self.soft_state
+    }
+
+    /// Adopts raft's role, term and leader. Returns the old and the new state.
+    pub(crate) fn adopt_soft_state(&mut self) -> (SoftState, SoftState) {
+        let now = self.raft_soft_state();
+        let before = std::mem::replace(&mut self.soft_state, now);
+        assert!(now.term >= before.term, "the term fell from {} to {}", before.term, now.term);
+        (before, now)
+    }
+
+    #[inline]
+    fn raft_soft_state(&self) -> SoftState {
         let raft = &self.node.raft;
         let role = match raft.state {
             StateRole::Follower => Role::Follower,
@@ -65,10 +79,7 @@ impl Core {
             StateRole::Leader => Role::Leader,
         };
         let leader = (raft.leader_id != raft::INVALID_ID).then_some(PeerId(raft.leader_id));
-        let now = SoftState { role, term: Term(raft.term), leader };
-        let before = std::mem::replace(&mut self.soft_state, now);
-        assert!(now.term >= before.term, "the term fell from {} to {}", before.term, now.term);
-        (before != now).then_some((before, now))
+        SoftState { role, term: Term(raft.term), leader }
     }
 
     /// Tells the driver the peer's role, term and leader.

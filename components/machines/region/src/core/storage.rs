@@ -50,7 +50,7 @@ pub(crate) struct LogStore {
     free_to: LogIndex,
     /// The entry at which the last ready ended for that reason.
     held: Cell<Option<LogIndex>>,
-    failure: Cell<Option<EngineError>>,
+    failure: RefCell<Option<EngineError>>,
     /// Snapshots that raft may send, by receiver.
     offered: BTreeMap<PeerId, Snapshot>,
     /// Receivers for which raft found none, and the index that it must not be older than.
@@ -81,7 +81,7 @@ impl LogStore {
             committed_reads: CommittedReads::FindChanges,
             free_to: LogIndex(0),
             held: Cell::new(None),
-            failure: Cell::new(None),
+            failure: RefCell::default(),
             offered: BTreeMap::new(),
             wanted: RefCell::default(),
             pieces: RefCell::default(),
@@ -181,14 +181,18 @@ impl LogStore {
         Ok(self.engine.approximate_bytes(self.region, self.first(), cached_from)? + self.cache.bytes())
     }
 
+    /// Whether the log engine has failed since the last call of [`take_failure`](Self::take_failure).
+    pub(crate) fn has_failed(&self) -> bool {
+        self.failure.borrow().is_some()
+    }
+
     /// The first failure of the log engine since the last call.
     pub(crate) fn take_failure(&self) -> Option<EngineError> {
         self.failure.take()
     }
 
     fn fail(&self, error: EngineError) {
-        let first = self.failure.take().unwrap_or(error);
-        self.failure.set(Some(first));
+        self.failure.borrow_mut().get_or_insert(error);
     }
 
     fn first(&self) -> LogIndex {

@@ -74,6 +74,7 @@ impl ElectionTimeouts {
     }
 
     #[cold]
+    #[inline(never)]
     fn draw(&self, term: Term) -> usize {
         let span = self.election_ticks - 1;
         let width = (span / self.voters).max(1);

@@ -99,6 +99,10 @@ impl Log {
         self.applies.prefetch();
     }
 
+    pub(crate) fn prefetch_messages(&self) {
+        self.persists.prefetch_messages();
+    }
+
     /// Whether another write may be outstanding.
     pub(crate) fn can_persist(&self) -> bool {
         self.persists.has_capacity()
@@ -126,12 +130,17 @@ impl Log {
         self.applies.has_capacity()
     }
 
-    /// Takes raft's ready, with as many committed entries as apply may get.
-    pub(crate) fn next_ready(&mut self, core: &mut Core) -> Result<Ready, RegionError> {
+    /// Takes raft's ready, with as many committed entries as apply may get. It must be [checked](Self::check_ready).
+    #[inline]
+    pub(crate) fn next_ready(&self, core: &mut Core) -> Ready {
         let purpose = if self.can_apply() { CommittedReads::HandOut } else { CommittedReads::Withhold };
-        // Only around `ready`: at other times raft reads committed entries to find changes of members.
         core.storage_mut().set_committed_reads(purpose);
-        let ready = core.node_mut().ready();
+        core.node_mut().ready()
+    }
+
+    /// Must follow [`next_ready`](Self::next_ready) at once. It is a call of its own, because a ready is large to move.
+    pub(crate) fn check_ready(&mut self, core: &mut Core, ready: &Ready) -> Result<(), RegionError> {
+        // Outside of `ready`, raft reads committed entries to find changes of members.
         core.storage_mut().set_committed_reads(CommittedReads::FindChanges);
         // Before any use of the ready: after a failed read, raft has built it from a false answer.
         core.check_storage()?;
@@ -139,7 +148,7 @@ impl Log {
             self.applies.hold(index);
         }
         assert!(ready.snapshot().is_empty(), "the machine continued after it had taken a snapshot");
-        Ok(ready)
+        Ok(())
     }
 
     /// Adds a ready's entries to the log in memory, from which raft reads them.
@@ -176,14 +185,14 @@ impl Log {
         ReadyWrite { hard_state: demand.write.then_some(hard_state), is_complete }
     }
 
-    /// Returns a message that need not wait for its own ready, or holds it behind a barrier (D1).
-    pub(crate) fn pass_early(&mut self, message: Message) -> Option<Message> {
-        self.persists.pass_early(message)
+    /// Returns messages that need not wait for their own ready, or holds them behind a barrier (D1).
+    pub(crate) fn pass_early(&mut self, messages: Vec<Message>) -> Vec<Message> {
+        self.persists.pass_early(messages)
     }
 
-    /// Returns a message if all readies are durable, or holds it until they are (D1).
-    pub(crate) fn pass_late(&mut self, message: Message) -> Option<Message> {
-        self.persists.pass_late(message)
+    /// Returns messages if all readies are durable, or holds them until they are (D1).
+    pub(crate) fn pass_late(&mut self, messages: Vec<Message>) -> Vec<Message> {
+        self.persists.pass_late(messages)
     }
 
     /// The log engine has synced all readies up to this one. Tells raft, and returns the messages that may leave now.

@@ -21,10 +21,11 @@ pub(super) struct Demand {
     pub(super) barrier: bool,
 }
 
+/// The messages of one ready. They stay in raft's own list, because a message is large to move.
 #[derive(Debug)]
 struct Held {
     until: ReadyNumber,
-    message: Message,
+    messages: Vec<Message>,
 }
 
 /// The readies on their way to the log engine.
@@ -34,6 +35,7 @@ pub(super) struct Persists {
     newest: ReadyNumber,
     barrier: Option<ReadyNumber>,
     held: VecDeque<Held>,
+    held_messages: usize,
     term: Term,
     vote: PeerId,
     /// The commit index of the newest write, and the bytes of the entries that have come since it changed.
@@ -55,6 +57,7 @@ impl Persists {
             newest: ReadyNumber(0),
             barrier: None,
             held: VecDeque::new(),
+            held_messages: 0,
             term,
             vote,
             commit,
@@ -115,35 +118,34 @@ impl Persists {
         self.outstanding.is_empty()
     }
 
-    /// Holds a message that may leave before its ready is durable, if a barrier stands; else gives it back.
-    pub(super) fn pass_early(&mut self, message: Message) -> Option<Message> {
+    /// Holds messages that may leave before their ready is durable, if a barrier stands; else gives them back.
+    pub(super) fn pass_early(&mut self, messages: Vec<Message>) -> Vec<Message> {
         match self.barrier {
-            Some(until) => self.hold(until, message),
-            None => Some(message),
+            Some(until) => self.hold(until, messages),
+            None => messages,
         }
     }
 
-    /// Holds a message until everything taken so far is durable; gives it back if it is.
-    pub(super) fn pass_late(&mut self, message: Message) -> Option<Message> {
+    /// Holds messages until everything taken so far is durable; gives them back if it is.
+    pub(super) fn pass_late(&mut self, messages: Vec<Message>) -> Vec<Message> {
         match self.outstanding.back() {
-            Some(until) => self.hold(*until, message),
-            None => Some(message),
+            Some(until) => self.hold(*until, messages),
+            None => messages,
         }
     }
 
-    fn hold(&mut self, until: ReadyNumber, message: Message) -> Option<Message> {
-        // Raft waits for the outcome of a snapshot, so a snapshot's message is never dropped.
-        if self.held.len() < self.most_held || is_snapshot(&message) {
-            self.held.push_back(Held { until, message });
+    fn hold(&mut self, until: ReadyNumber, mut messages: Vec<Message>) -> Vec<Message> {
+        keep_oldest(&mut messages, self.most_held.saturating_sub(self.held_messages));
+        if !messages.is_empty() {
+            self.held_messages += messages.len();
+            self.held.push_back(Held { until, messages });
         }
-        None
+        Vec::new()
     }
 
     /// Drops the newest of these messages, as far as they are more than may be held.
     pub(super) fn bound(&self, messages: &mut Vec<Message>) {
-        if messages.len() > self.most_held {
-            messages.extract_if(self.most_held.., |message| !is_snapshot(message)).for_each(drop);
-        }
+        keep_oldest(messages, self.most_held);
     }
 
     /// Everything up to a ready is durable. Returns the newest ready that is complete now, if any is, and the messages
@@ -168,12 +170,15 @@ impl Persists {
         // In place, so that the queue keeps its memory for the next write.
         for _ in 0..self.held.len() {
             let Some(held) = self.held.pop_front() else { break };
-            if held.until <= complete {
-                released.push(held.message);
-            } else {
+            if held.until > complete {
                 self.held.push_back(held);
+            } else if released.is_empty() {
+                released = held.messages;
+            } else {
+                released.extend(held.messages);
             }
         }
+        self.held_messages -= released.len();
         let waits = self.barrier.is_some() || !self.held.is_empty();
         assert!(!waits || !self.is_idle(), "messages wait although no write is outstanding (D1)");
         (Some(complete), released)
@@ -194,6 +199,10 @@ impl Persists {
         self.held.front().into_iter().for_each(prefetch::value);
     }
 
+    pub(super) fn prefetch_messages(&self) {
+        self.held.front().into_iter().for_each(|held| prefetch::value(&*held.messages));
+    }
+
     /// Frees the unused memory of the queues.
     pub(super) fn shrink(&mut self) {
         self.outstanding.shrink_to_fit();
@@ -208,6 +217,14 @@ impl Persists {
     /// Whether a ready with a barrier is not durable yet.
     pub(super) fn has_barrier(&self) -> bool {
         self.barrier.is_some()
+    }
+}
+
+/// Drops the messages behind the first `count`. Raft waits for the outcome of a snapshot, so such a message stays.
+#[inline]
+fn keep_oldest(messages: &mut Vec<Message>, count: usize) {
+    if messages.len() > count {
+        messages.extract_if(count.., |message| !is_snapshot(message)).for_each(drop);
     }
 }
 
@@ -294,18 +311,18 @@ mod tests {
     #[test]
     fn late_messages_wait_for_all_before_them_and_early_ones_for_a_barrier_alone() {
         let mut persists = persists();
-        assert!(persists.pass_late(message(1)).is_some());
+        assert_eq!(targets(&persists.pass_late(vec![message(1)])), [1]);
         persists.begin(ReadyNumber(1), WRITE);
-        assert!(persists.pass_early(message(2)).is_some());
-        assert!(persists.pass_late(message(3)).is_none());
+        assert_eq!(targets(&persists.pass_early(vec![message(2)])), [2]);
+        assert!(persists.pass_late(vec![message(3)]).is_empty());
         persists.begin(ReadyNumber(2), BARRIER);
-        assert!(persists.pass_early(message(4)).is_none());
+        assert!(persists.pass_early(vec![message(4)]).is_empty());
         persists.begin(ReadyNumber(3), WRITE);
-        assert!(persists.pass_early(message(5)).is_none());
-        assert!(persists.pass_late(message(6)).is_none());
+        assert!(persists.pass_early(vec![message(5)]).is_empty());
+        assert!(persists.pass_late(vec![message(6)]).is_empty());
         assert_eq!(targets(&persists.complete(ReadyNumber(1)).1), [3]);
         assert_eq!(targets(&persists.complete(ReadyNumber(2)).1), [4, 5]);
-        assert!(persists.pass_early(message(7)).is_some());
+        assert_eq!(targets(&persists.pass_early(vec![message(7)])), [7]);
         assert_eq!(targets(&persists.complete(ReadyNumber(3)).1), [6]);
     }
 
@@ -314,9 +331,12 @@ mod tests {
         let mut persists = persists();
         persists.begin(ReadyNumber(1), WRITE);
         for to in 0..Capacities::DEFAULT.held_messages as u64 + 3 {
-            assert!(persists.pass_late(message(to)).is_none());
+            assert!(persists.pass_late(vec![message(to); 3]).is_empty());
         }
         assert_eq!(persists.complete(ReadyNumber(1)).1.len(), Capacities::DEFAULT.held_messages);
+        persists.begin(ReadyNumber(2), WRITE);
+        assert!(persists.pass_late(vec![message(1)]).is_empty());
+        assert_eq!(targets(&persists.complete(ReadyNumber(2)).1), [1], "released messages make room");
         let mut unsent = vec![message(1); Capacities::DEFAULT.held_messages + 2];
         persists.bound(&mut unsent);
         assert_eq!(unsent.len(), Capacities::DEFAULT.held_messages);

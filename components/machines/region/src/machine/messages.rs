@@ -84,6 +84,7 @@ impl Region {
     }
 
     /// Gives raft a message that was checked.
+    #[inline]
     pub(super) fn step_raft(&mut self, from: Peer, message: Message) {
         if let Err(error) = self.core.node_mut().step(message) {
             warn!(self.core.logger(), "raft refused a message"; "from_peer" => from.id.0, "error" => %error);

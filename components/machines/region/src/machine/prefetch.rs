@@ -20,6 +20,7 @@ impl Region {
     /// The same one pointer further, some time after [`prefetch_parts`](Self::prefetch_parts).
     pub fn prefetch_members(&self) {
         prefetch::value(&*self.core.descriptor().peers);
+        self.log.prefetch_messages();
         if let Some(leader) = &self.leader {
             leader.lease.prefetch();
             self.core.raft().prs().iter().for_each(|(_, progress)| prefetch::value(progress));

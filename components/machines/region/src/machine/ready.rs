@@ -10,7 +10,9 @@ use slog::{debug, info};
 use types::{LogIndex, PeerId, ReadyNumber, RequestError, planted};
 
 use super::Region;
-use crate::contract::{Absorbed, Apply, Effect, Persist, RegionError, SnapshotEffect, entry_bytes, is_snapshot};
+use crate::contract::{
+    Absorbed, Apply, Effect, Persist, RegionError, RegionMessage, SnapshotEffect, entry_bytes, is_snapshot,
+};
 use crate::core::is_split;
 use crate::range::InFlightCommand;
 
@@ -28,7 +30,8 @@ impl Region {
     }
 
     fn take_ready(&mut self, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
-        let mut ready = self.log.next_ready(&mut self.core)?;
+        let mut ready = self.log.next_ready(&mut self.core);
+        self.log.check_ready(&mut self.core, &ready)?;
         let number = ReadyNumber(ready.number());
         // Raft separates the messages: `early` ones may leave before the ready's own write, such as a leader's appends.
         // `late` ones promise what the write holds, such as votes and acknowledgements.
@@ -47,10 +50,9 @@ impl Region {
         let write = self.log.begin_write(&self.core, &ready, !entries.is_empty());
         // The followers write in parallel with the leader. The leader counts its own copy only after
         // `on_persist_ready`.
-        for message in early {
-            if let Some(message) = self.log.pass_early(message) {
-                self.send(message, effects);
-            }
+        if !early.is_empty() {
+            let passed = self.log.pass_early(early);
+            self.send_all(passed, effects);
         }
         if let Some(hard_state) = write.hard_state {
             let region = self.core.region();
@@ -59,10 +61,9 @@ impl Region {
             effects.push(Effect::Persist(Persist { region, peer, generation, ready: number, entries, hard_state }));
         }
         // Held until the log engine has synced this ready and all earlier ones (D1).
-        for message in late {
-            if let Some(message) = self.log.pass_late(message) {
-                self.send(message, effects);
-            }
+        if !late.is_empty() {
+            let passed = self.log.pass_late(late);
+            self.send_all(passed, effects);
         }
         // After `append`: raft looks for the ready's entries in the log as soon as the ready is advanced.
         self.core.node_mut().advance_append_async(ready);
@@ -94,9 +95,8 @@ impl Region {
     /// The log engine has synced all readies up to this one.
     pub(super) fn on_persisted(&mut self, durable: ReadyNumber, effects: &mut Vec<Effect>) {
         // These votes and acknowledgements are true from now on (D1).
-        for message in self.log.complete_write(&mut self.core, durable) {
-            self.send(message, effects);
-        }
+        let released = self.log.complete_write(&mut self.core, durable);
+        self.send_all(released, effects);
         // After `complete_write`: the cache is the only copy of an entry that is not durable.
         self.log.trim_cache(&mut self.core);
     }
@@ -194,47 +194,63 @@ impl Region {
         }
     }
 
+    /// Sends messages of raft.
+    #[inline]
+    fn send_all(&mut self, messages: Vec<Message>, effects: &mut Vec<Effect>) {
+        if messages.is_empty() {
+            return;
+        }
+        for raft in messages {
+            let leader = self.leader.as_ref().map(|leader| &leader.members);
+            let to = raft.to;
+            match self.members.address(&self.core, leader, PeerId(to)) {
+                // Boxed before all other steps, because a message is large to move.
+                Some(to) => self.send(self.core.message_to(to, raft, None), effects),
+                None => debug!(self.core.logger(), "message to an unknown peer dropped"; "to_peer" => to),
+            }
+        }
+    }
+
     /// Sends a message of raft. An append with more entries than a message may hold is sent in parts.
-    fn send(&mut self, mut message: Message, effects: &mut Vec<Effect>) {
-        let is_aligned = self.core.align_append(&mut message);
+    fn send(&mut self, mut message: Box<RegionMessage>, effects: &mut Vec<Effect>) {
+        let raft = &mut message.raft;
+        let is_aligned = self.core.align_append(raft);
         if !is_aligned {
             return;
         }
         // Decided now, and not when raft made the message: the message may have waited for a write since.
-        let is_spared =
-            self.leader.as_ref().is_some_and(|leader| !leader.health.spare_full_disk(&self.core, &mut message));
-        if is_spared || self.lease.forbids(&message) {
+        let is_spared = self.leader.as_ref().is_some_and(|leader| !leader.health.spare_full_disk(&self.core, raft));
+        if is_spared || self.lease.forbids(raft) {
             return;
         }
-        if message.get_msg_type() == MessageType::MsgTimeoutNow
+        if raft.get_msg_type() == MessageType::MsgTimeoutNow
             && let Some(leader) = &mut self.leader
         {
             // Before the message leaves (P7).
             leader.lease.forfeit();
         }
-        self.core.lighten_probe(&mut message);
-        while let Some(rest) = split_append(&mut message, self.core.config().max_message_bytes) {
+        self.core.lighten_probe(raft);
+        while let Some(rest) = split_append(&mut message.raft, self.core.config().max_message_bytes) {
+            let rest = self.core.message_to(message.to, rest, None);
             self.send_part(std::mem::replace(&mut message, rest), effects);
         }
         self.send_part(message, effects);
     }
 
-    fn send_part(&mut self, mut raft: Message, effects: &mut Vec<Effect>) {
-        self.core.lower_commit(&mut raft);
-        let leader = self.leader.as_ref().map(|leader| &leader.members);
-        let Some(to) = self.members.address(&self.core, leader, PeerId(raft.to)) else {
-            debug!(self.core.logger(), "message to an unknown peer dropped"; "to_peer" => raft.to);
-            return;
-        };
+    fn send_part(&mut self, mut message: Box<RegionMessage>, effects: &mut Vec<Effect>) {
+        let to = message.to;
+        let raft = &mut message.raft;
+        self.core.lower_commit(raft);
         debug!(self.core.logger(), "send"; "to_peer" => raft.to, "type" => ?raft.get_msg_type(), "term" => raft.term);
-        let mut message = self.core.message_to(to, raft, None);
         message.fortification = self.lease.number_for(&self.core, &message.raft, to);
         self.sleep.note_sent(&self.core);
         // After `lower_commit`: the commit index decides whether a heartbeat may create a peer.
-        message.range = message.may_make_a_peer().then(|| self.core.descriptor().range.clone());
-        if message.range.is_some() && message.raft.get_msg_type() == MessageType::MsgHeartbeat {
-            // The receiver's store may still have peers of regions that have ended in this one, with their keys.
-            message.range_changes = self.range.changes().clone();
+        if message.may_make_a_peer() {
+            message.range = Some(self.core.descriptor().range.clone());
+            if message.raft.get_msg_type() == MessageType::MsgHeartbeat {
+                // The receiver's store may still have peers of regions that have ended in this one, with their keys.
+                message.range_changes = self.range.changes().clone();
+            }
         }
         if !is_snapshot(&message.raft) {
             return effects.push(Effect::Send(message));

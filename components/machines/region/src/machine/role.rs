@@ -6,11 +6,11 @@ use types::{Peer, PeerId, RequestError, planted};
 
 use super::{Leader, Region};
 use crate::contract::{Answer, Effect, RegionError, Request, Role, TransferResponder};
-use crate::core::SoftState;
 use crate::election::AfterTransfer;
 
 impl Region {
     /// Adopts raft's new role and term. Must follow every call that may have changed them.
+    #[inline]
     pub(super) fn after_raft(&mut self, effects: &mut Vec<Effect>) -> Result<(), RegionError> {
         // First: after a failed read of the log, raft's state rests on a false answer.
         self.core.check_storage()?;
@@ -22,15 +22,16 @@ impl Region {
     /// Follows raft into a new role, term or leader.
     #[inline]
     pub(super) fn follow_raft(&mut self, effects: &mut Vec<Effect>) {
-        // First, so that the answers of the change name the new leader.
-        let change = self.core.adopt_soft_state();
-        if let Some((before, now)) = change {
-            self.change_role(before, now, effects);
+        if self.core.has_new_soft_state() {
+            self.change_role(effects);
         }
     }
 
     #[cold]
-    fn change_role(&mut self, before: SoftState, now: SoftState, effects: &mut Vec<Effect>) {
+    #[inline(never)]
+    fn change_role(&mut self, effects: &mut Vec<Effect>) {
+        // First, so that the answers of the change name the new leader.
+        let (before, now) = self.core.adopt_soft_state();
         if !before.is_same_leadership(now) {
             if before.role == Role::Leader {
                 // Before the leader's state ends: what raft confirmed before it stepped down stays confirmed.

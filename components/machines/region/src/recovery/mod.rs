@@ -75,12 +75,19 @@ impl Recovery {
     }
 
     /// Drops the effects by which a silent peer would speak.
+    #[inline]
     pub(crate) fn silence(&self, effects: &mut Vec<Effect>) {
         if self.is_silent {
-            effects.retain(|effect| {
-                !matches!(effect, Effect::Send(_) | Effect::Lease(_) | Effect::Range(RangeEffect::AskToAbsorb(_)))
-            });
+            Self::drop_speech(effects);
         }
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn drop_speech(effects: &mut Vec<Effect>) {
+        effects.retain(|effect| {
+            !matches!(effect, Effect::Send(_) | Effect::Lease(_) | Effect::Range(RangeEffect::AskToAbsorb(_)))
+        });
     }
 
     pub(crate) fn strand(&mut self) {
