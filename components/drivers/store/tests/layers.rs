@@ -27,6 +27,8 @@ enum Request {
     Add(u64),
     /// Waits until the counter has this value.
     Await(u64),
+    /// Keeps its latch until its waker is used, and then reads.
+    Hold(&'static Mutex<Option<Waker>>),
     /// Writes 4 KiB under a new key of the row.
     Fill(Growth),
     /// Deletes a thousand keys of the row.
@@ -55,8 +57,9 @@ impl Layer for Counters {
         Mutex::default()
     }
 
-    fn declare(&self, _: &Self::Memory, request: &Request, _: &mut u64) -> Access {
+    fn declare(&self, _: &Self::Memory, request: &Request, turns: &mut u64) -> Access {
         match request {
+            Request::Hold(_) if *turns > 0 => Access::Read { rows: vec![ROW], at: 0 },
             Request::Read => Access::Read { rows: vec![ROW], at: 0 },
             _ => Access::Write { rows: vec![ROW], blocks_from: Some(0) },
         }
@@ -78,7 +81,12 @@ impl Layer for Counters {
                 wakers.lock().unwrap().push(turn.waker());
                 return Ok(Step::Wait(turn.now() + Duration::from_secs(3600)));
             }
-            Request::Read | Request::Await(_) => return Ok(Step::Answer(Count(count))),
+            Request::Hold(waker) if *added == 0 => {
+                *added = 1;
+                *waker.lock().unwrap() = Some(turn.waker());
+                return Ok(Step::Hold(turn.now() + Duration::from_secs(3600)));
+            }
+            Request::Read | Request::Await(_) | Request::Hold(_) => return Ok(Step::Answer(Count(count))),
             Request::Add(batches) => {
                 *added += 1;
                 wakers.lock().unwrap().drain(..).for_each(|waker| waker.wake());
@@ -194,6 +202,24 @@ fn a_wait_ends_by_its_waker_its_deadline_or_the_end_of_its_tenure() {
     layered.split("mm").unwrap();
     layered.cluster.tick();
     assert!(matches!(take(&last), Some(Err(RequestError::EpochNotMatch { .. }))));
+}
+
+#[test]
+fn a_holder_of_few_latches_goes_on_inside_the_call_that_wakes_it_here() {
+    static WAKER: Mutex<Option<Waker>> = Mutex::new(None);
+    for (max_inline_keys, is_here) in [(1, true), (0, false)] {
+        let mut config = StoreConfig::default();
+        config.reads.max_inline_keys = max_inline_keys;
+        let mut layered = Layered::new(3, config);
+        layered.call(Request::Add(1)).unwrap();
+        let holder = layered.send(Request::Hold(&WAKER));
+        layered.cluster.settle();
+        let waker = WAKER.lock().unwrap().take().unwrap();
+        waker.wake_here();
+        assert_eq!(holder.lock().unwrap().is_some(), is_here);
+        layered.cluster.settle();
+        assert_eq!(take(&holder), Some(Ok(Count(1))));
+    }
 }
 
 #[test]

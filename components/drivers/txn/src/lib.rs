@@ -34,6 +34,7 @@ mod lease_records;
 mod leases;
 mod long_read;
 mod oracle;
+mod overtake;
 mod page;
 mod pending;
 mod range_lock;

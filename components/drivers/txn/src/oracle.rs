@@ -16,6 +16,8 @@ use mvcc::Mvcc;
 use parking_lot::Mutex;
 use types::{Instant, RequestError, SafePoints, Timestamp, planted};
 
+use crate::overtake::Overtake;
+
 /// The pauses between the tries of a command or a question. Most locks go within a few milliseconds.
 pub const PAUSES: Pauses = Pauses::growing_ms(2, 200);
 /// A timestamp whose logical part is below this number has a revision of its own (E2).
@@ -113,8 +115,18 @@ fn wanted<T>(callers: &[Caller<T>]) -> u32 {
     callers.iter().map(|(count, _)| count).sum()
 }
 
-/// The callers that wait for the next question. `None` while no task asks.
-type Queue<T> = Mutex<Option<VecDeque<Caller<T>>>>;
+/// The callers that wait for the next question.
+struct Queue<T> {
+    /// `None` while no task asks.
+    callers: Mutex<Option<VecDeque<Caller<T>>>>,
+    overtake: Overtake,
+}
+
+impl<T> Default for Queue<T> {
+    fn default() -> Self {
+        Self { callers: Mutex::default(), overtake: Overtake::default() }
+    }
+}
 
 /// Belongs to the task that asks. An executor drops its tasks when its store closes, and the callers then need a final
 /// error.
@@ -349,7 +361,7 @@ impl SharedOracle {
     /// Joins the next question. A task asks it, so that a caller that is slow or gone stops no other caller.
     fn join<T: Shareable>(self: &Arc<Self>, count: u32) -> Reply<T> {
         let (sender, receiver) = oneshot::channel();
-        let mut queue = T::queue(self).lock();
+        let mut queue = T::queue(self).callers.lock();
         let is_first = queue.is_none();
         queue.get_or_insert_default().push_back((count, sender));
         drop(queue);
@@ -359,27 +371,32 @@ impl SharedOracle {
                 asker.shared.serve::<T>().await;
                 asker.finish();
             });
+        } else {
+            T::queue(self).overtake.notify();
         }
         Box::pin(async move { receiver.await.unwrap_or(Err(SILENT)) })
     }
 
     fn refuse_callers<T: Shareable>(&self) {
-        let callers = T::queue(self).lock().take();
+        let callers = T::queue(self).callers.lock().take();
         for (_, caller) in callers.into_iter().flatten() {
             let _ = caller.send(Err(RequestError::closed("open it, and begin a new transaction")));
         }
     }
 
     async fn serve<T: Shareable>(self: &Arc<Self>) {
+        let queue = T::queue(self);
+        let has_next = || queue.callers.lock().as_ref().is_some_and(|waiting| !waiting.is_empty());
         // The callers are fixed before the question leaves. The answer may be older than the call of a later caller.
         while let Some(mut callers) = self.next_callers::<T>() {
             let asked = self.host.now();
             let mut question = T::ask(&*self.oracle, wanted(&callers));
             let gap = QUESTION_GAP;
             planted!("joins-sent-question", gap = QUESTION_TIMEOUT);
-            if let Some(answer) = self.host.before(asked + gap, &mut question).await {
+            let answer = queue.overtake.wait(&self.host, asked + gap, &mut question, has_next);
+            if let Some(answer) = self.host.before(asked + QUESTION_TIMEOUT, answer).await.flatten() {
                 if planted!("joins-sent-question") {
-                    callers.extend(T::queue(self).lock().iter_mut().flat_map(|waiting| waiting.drain(..)));
+                    callers.extend(queue.callers.lock().iter_mut().flat_map(|waiting| waiting.drain(..)));
                 }
                 self.deliver(answer, callers);
                 continue;
@@ -411,7 +428,7 @@ impl SharedOracle {
 
     /// The callers of the next question. Without any, the task must end.
     fn next_callers<T: Shareable>(&self) -> Option<Vec<Caller<T>>> {
-        let mut queue = T::queue(self).lock();
+        let mut queue = T::queue(self).callers.lock();
         let waiting = queue.as_mut()?;
         waiting.retain(|(_, caller)| !caller.is_canceled());
         if waiting.is_empty() {

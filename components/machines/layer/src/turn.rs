@@ -50,6 +50,11 @@ impl From<ReadError> for RequestError {
 pub trait Alarm: Send + Sync {
     /// Ends the request's present or next wait at this moment at the latest; at once for `Instant::ORIGIN`.
     fn set(self: Arc<Self>, at: Instant);
+
+    /// See [`Waker::wake_here`].
+    fn ring_here(self: Arc<Self>) {
+        self.set(Instant::ORIGIN);
+    }
 }
 
 /// Ends a request's [`Step::Wait`](crate::Step::Wait). A wake-up is never lost, even before the wait begins. A request
@@ -66,6 +71,12 @@ impl Waker {
     /// Ends the wait now. The request continues on another thread.
     pub fn wake(&self) {
         self.wake_at(Instant::ORIGIN);
+    }
+
+    /// The same, but a short request that waits with its latches may continue inside this call. That saves a hand-over
+    /// between threads. The caller must hold no lock that an evaluation takes.
+    pub fn wake_here(&self) {
+        Arc::clone(&self.0).ring_here();
     }
 
     /// Ends the wait with the first tick after this moment.

@@ -119,13 +119,13 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// A responder that wakes this request with its answer.
+    /// A responder that wakes this request with its answer. Its caller must hold no lock.
     pub(crate) fn ask<T: Send + 'static>(self) -> (Responder<Option<T>>, oneshot::Receiver<T>) {
         let (sender, receiver) = oneshot::channel();
         let waker = self.turn.waker();
         let deliver = move |answer: Option<T>| {
             if answer.is_some_and(|answer| sender.send(answer).is_ok()) {
-                waker.wake();
+                waker.wake_here();
             }
         };
         (Responder::new(deliver), receiver)

@@ -33,13 +33,22 @@ impl Default for Sleeper {
     }
 }
 
-impl Alarm for Sleeper {
-    fn set(self: Arc<Self>, at: Instant) {
+impl Sleeper {
+    /// Lets the wait end at a moment. Gives the request if it waits, and the moment is now.
+    fn end_at(&self, at: Instant) -> Option<Running> {
         let mut state = self.0.lock();
         state.due = state.due.min(at);
-        let woken = if at == Instant::ORIGIN { state.take() } else { None };
-        drop(state);
-        woken.into_iter().for_each(Running::wake);
+        if at == Instant::ORIGIN { state.take() } else { None }
+    }
+}
+
+impl Alarm for Sleeper {
+    fn set(self: Arc<Self>, at: Instant) {
+        self.end_at(at).into_iter().for_each(Running::wake);
+    }
+
+    fn ring_here(self: Arc<Self>) {
+        self.end_at(Instant::ORIGIN).into_iter().for_each(Running::wake_here);
     }
 }
 

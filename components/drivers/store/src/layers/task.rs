@@ -287,6 +287,14 @@ impl Running {
             self.declare_soon(&layers);
         }
     }
+
+    /// Continues on this thread, if the request holds few latches: other requests wait for them.
+    pub(super) fn wake_here(mut self) {
+        let rows = self.task.held.as_ref().map(|(claim, _)| claim.rows().len());
+        let Some((rows, layers)) = rows.zip(self.task.layers.upgrade()) else { return self.wake() };
+        self.task.mark(&layers, Phase::Queue);
+        layers.reads.run_here(rows, layers.job(move |layers| self.declare(layers, false)));
+    }
 }
 
 impl Claiming {

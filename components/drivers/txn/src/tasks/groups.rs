@@ -14,6 +14,7 @@ use proto::txn::{CommandResponse, GroupRequest};
 use types::{Instant, RegionId, RequestError, RequestHeader, StoreId};
 
 use crate::cluster::ClusterSession;
+use crate::overtake::Overtake;
 
 /// A group ends with the command that reaches so many bytes.
 const GROUP_BYTES: usize = 1 << 20;
@@ -41,6 +42,7 @@ pub(super) struct Groups {
     cluster: ClusterSession,
     store: StoreId,
     state: Mutex<State>,
+    overtake: Overtake,
 }
 
 #[derive(Default)]
@@ -76,7 +78,7 @@ impl Queue {
 
 impl Groups {
     pub(super) fn new(cluster: ClusterSession, store: StoreId) -> Arc<Self> {
-        Arc::new(Self { cluster, store, state: Mutex::default() })
+        Arc::new(Self { cluster, store, state: Mutex::default(), overtake: Overtake::default() })
     }
 
     pub(super) fn add(self: &Arc<Self>, queued: Box<QueuedCommand>) {
@@ -104,7 +106,10 @@ impl Groups {
         }
         if queue.commands.is_empty() {
             state.queues.remove(&id);
-        } else if !state.is_driven {
+        } else if state.is_driven {
+            drop(state);
+            self.overtake.notify();
+        } else {
             state.is_driven = true;
             drop(state);
             self.cluster.host().spawn(Arc::clone(self).drive());
@@ -135,7 +140,8 @@ impl Groups {
                 });
                 ended
             });
-            host.before(host.now() + WAVE_PATIENCE, join_all(ends)).await;
+            let has_next = || self.state.lock().queues.values().any(|queue| !queue.has_group);
+            self.overtake.wait(host, host.now() + WAVE_PATIENCE, join_all(ends), has_next).await;
         }
     }
 

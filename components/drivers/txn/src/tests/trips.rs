@@ -46,6 +46,19 @@ fn a_caller_does_not_wait_for_the_question_before_its_own() {
 }
 
 #[test]
+fn a_question_sets_a_short_timer_only_while_another_caller_waits() {
+    let mut world = distant(TRIP);
+    let (client, shared) = (world.client.clone(), world.shared.clone());
+    let overtaken_at = client.host().now() + 5 * MILLISECOND;
+    let has_timer = async || {
+        client.host().sleep(MILLISECOND).await;
+        shared.timers.lock().contains_key(&overtaken_at)
+    };
+    let later = async { (has_timer().await, join(client.timestamp(), has_timer()).await.1) };
+    assert_eq!(world.run(join(client.timestamp(), later)).1, (false, true));
+}
+
+#[test]
 fn a_slow_oracle_gets_a_bounded_number_of_questions() {
     let mut world = distant(2 * SECOND);
     let before = questions(&world);

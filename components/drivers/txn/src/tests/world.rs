@@ -58,7 +58,7 @@ pub struct WorldState {
     now: AtomicU64,
     seed: AtomicU64,
     is_woken: AtomicBool,
-    timers: Mutex<BTreeMap<Instant, Vec<oneshot::Sender<()>>>>,
+    pub timers: Mutex<BTreeMap<Instant, Vec<oneshot::Sender<()>>>>,
     spawned: Mutex<Vec<BoxFuture<'static, ()>>>,
     regions: Mutex<Vec<Arc<Sandbox<Mvcc>>>>,
     rule: Mutex<Option<Rule>>,
