@@ -7,12 +7,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use net::{Bounds, Port, Security, grpc};
+use net::{Bounds, Port, Security};
 use observe::{ConnectionMetrics, Registry, discard_logger};
 use region::RegionMessage;
 use runtime::clock::MonotonicClock;
+use services::port::{Settings, serve};
 use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Runtime};
+use tonic::service::Routes;
 use transport::{
     AddressResolver, Collaborators, InstanceCheck, InstanceError, Protocols, Receiver, ResolveError, StoreIdentity,
     Transport, TransportConfig, TransportMetrics,
@@ -100,7 +102,7 @@ impl Link {
             Port::new(listener, Bounds::clients(), Security::plain(), metrics, logger)
         };
         let port = receiver.serve(port);
-        to.spawn(grpc::server().add_service(receiver.service()).serve_with_incoming(port.into_stream()));
+        to.spawn(serve(Settings::default(), Routes::new(receiver.service()), Box::pin(port.into_stream())));
         if !round_trip.is_zero() {
             let far = wire.block_on(TcpListener::bind("127.0.0.1:0")).map_err(words)?;
             let near = std::mem::replace(&mut address, far.local_addr().map_err(words)?.to_string());

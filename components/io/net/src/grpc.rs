@@ -1,4 +1,4 @@
-//! gRPC on our connections.
+//! gRPC's clients on our connections.
 
 use std::error::Error;
 use std::task::{Context, Poll};
@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use tonic::codegen::Service;
 use tonic::codegen::http::Uri;
-use tonic::transport::{Channel, Endpoint, Server};
+use tonic::transport::{Channel, Endpoint};
 use types::causes::with_causes;
 
 use crate::connection::Connection;
@@ -61,17 +61,6 @@ fn endpoint(address: &str) -> Option<Endpoint> {
         .keep_alive_timeout(limits::PROBE_TIMEOUT)
         .keep_alive_while_idle(true);
     Some(endpoint)
-}
-
-/// A server for clients and other stores, near and far.
-pub fn server() -> Server {
-    Server::builder()
-        .initial_stream_window_size(limits::STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(limits::CONNECTION_WINDOW_BYTES)
-        .max_concurrent_streams(limits::MAX_CALLS)
-        .http2_max_pending_accept_reset_streams(Some(limits::MAX_CANCELLED_CALLS))
-        .http2_keepalive_interval(Some(limits::PROBE_INTERVAL))
-        .http2_keepalive_timeout(Some(limits::PROBE_TIMEOUT))
 }
 
 /// Opens connections for a channel.

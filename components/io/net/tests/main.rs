@@ -2,7 +2,6 @@
 
 #![allow(missing_docs, clippy::unwrap_used)]
 
-mod cancelled_calls;
 mod certificates;
 mod own_certificate;
 mod ports;

@@ -21,6 +21,7 @@ use runtime::spawn::ThreadSpawner;
 use serde_json::{Value, json};
 use services::access;
 use services::pd::{Member, PdServices};
+use services::port::Settings;
 use slog::{Logger, info, warn};
 use store::{Engines, Outbox, Store, StoreConfig, StoreEnv, StoreError, StoreHandle, StoreObserver, StoreState};
 use types::{ClusterId, ClusterKind, StoreId};
@@ -183,11 +184,7 @@ async fn start(
     let routes = access::guard(routes.into(), &judge);
     let metrics = ConnectionMetrics::new(registry, None);
     let port = Port::new(listener, Bounds::clients(), security, metrics, logger.clone());
-    runtime.serve(
-        "grpc",
-        services::port::serve(net::grpc::server(), routes, Box::pin(port.into_stream()), None),
-        &logger,
-    );
+    runtime.serve("grpc", services::port::serve(Settings::default(), routes, Box::pin(port.into_stream())), &logger);
     ports.status.identify(ident.cluster, None);
     ports.status.show(source, page);
     info!(logger, "coordinator serves";

@@ -12,6 +12,7 @@ use net::{Bounds, Port};
 use observe::ConnectionMetrics;
 use serde_json::json;
 use services::access::{Judge, guard};
+use services::port::Settings;
 use slog::Logger;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
@@ -66,7 +67,7 @@ pub(super) fn serve(
         }
     };
     let routes = routes.into_axum_router().fallback(refuse);
-    let serving = services::port::serve(net::grpc::server(), guard(routes.into(), judge), Box::pin(incoming), None);
+    let serving = services::port::serve(Settings::default(), guard(routes.into(), judge), Box::pin(incoming));
     runtime.spawn(async {
         let _ends_with_the_last_connection = serving.await;
     });

@@ -17,6 +17,7 @@ use services::access::Judge;
 use services::activity::Activity;
 use services::etcd::{Member, routes};
 use services::kv::SharedBounds;
+use services::port::Settings;
 use slog::{Logger, error, warn};
 use store::StoreHandle;
 use tokio::net::TcpListener;
@@ -125,7 +126,7 @@ impl EtcdPort {
         let front = Front::start(client, settings, metrics, logger.clone());
         let guard = Guard::new([config.etcd.addr.as_str(), &self.address]);
         let member = Member::start(front, config.etcd.version.clone(), store.clone(), pd.clone(), used_bytes);
-        let routes = routes(Arc::clone(&member), bounds, guard, judge.clone(), admin.clone(), activity);
+        let (routes, shortcut) = routes(Arc::clone(&member), bounds, guard, judge.clone(), admin.clone(), activity);
         // A client of the gateway says nothing while it watches, and HTTP/1 has no probe of its own.
         let are_probed = probe_connections(&self.listener);
         if !are_probed {
@@ -141,11 +142,14 @@ impl EtcdPort {
             connections,
             logger.clone(),
         );
-        let server = net::grpc::server()
-            .http2_keepalive_interval(Some(PING_INTERVAL))
-            .http2_keepalive_timeout(Some(PING_TIMEOUT));
+        let settings = Settings {
+            window_bytes: config.connection_window_bytes(),
+            ping_interval: PING_INTERVAL,
+            ping_timeout: PING_TIMEOUT,
+            shortcut: Some(shortcut),
+        };
         let connections = port.into_stream().take_until(member.dismissal(false)).boxed();
-        let serving = services::port::serve(server, routes, connections, Some(config.connection_window_bytes()));
+        let serving = services::port::serve(settings, routes, connections);
         let (ended, running) = watch::channel(());
         let logger = logger.clone();
         runtime.spawn(async move {

@@ -20,6 +20,7 @@ use services::activity::Activity;
 use services::kv::moves::Splits;
 use services::kv::{Forwarder, TikvService, Transactions};
 use services::pd::PdServices;
+use services::port::Settings;
 use services::{health, notices};
 use slog::{Logger, info, o};
 use store::{StopProgress, Store, StoreConfig, StoreEnv, StoreHandle};
@@ -460,12 +461,8 @@ async fn start(
     let routes = access::guard(routes, &judge);
     let port = Port::new(listener, Bounds::clients(), security, connections, logger.clone());
     let port = transport.serve(port.gated(judge.raft_gate()));
-    let serving = services::port::serve(
-        net::grpc::server(),
-        routes,
-        Box::pin(port.into_stream()),
-        Some(config.connection_window_bytes()),
-    );
+    let settings = Settings { window_bytes: config.connection_window_bytes(), ..Settings::default() };
+    let serving = services::port::serve(settings, routes, Box::pin(port.into_stream()));
     runtime.serve("grpc", serving, &logger);
     process::register(registry);
     let operations = StoreOperations::new(handle.clone(), splits, transactions.clone(), logger.clone()).routes();

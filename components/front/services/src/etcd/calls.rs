@@ -35,6 +35,7 @@ use super::wire::{Messages, Wire, status};
 use crate::access::Access;
 use crate::activity::{Activity, Report, Source};
 use crate::kv::{Outgoing, Reservation, Reservations, SharedBounds};
+use crate::port::own_task;
 
 /// A message may be so much larger than the largest write. Such a write then gets etcd's own error.
 const SPARE_BYTES: usize = 512 << 10;
@@ -210,7 +211,12 @@ impl Service {
         let metrics = self.member.front.metrics();
         let decode = || wire.decode::<C>(message.clone()).inspect_err(|_| metrics.failures[EtcdFailure::Refused].inc());
         let mut request = decode()?;
-        let mut permit = if request.is_list() { self.lists.permit() } else { self.singles.permit() };
+        let mut permit = if request.is_list() {
+            own_task().await;
+            self.lists.permit()
+        } else {
+            self.singles.permit()
+        };
         let verdict = judge(&mut access, &request);
         let key = request.first_key();
         let (kind, bytes) = (C::LABEL.value(), message.len());

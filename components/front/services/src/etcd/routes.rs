@@ -31,15 +31,18 @@ use crate::failure::is_grpc;
 use crate::health::HealthService;
 use crate::http::guard::{Guard, keep_out};
 use crate::kv::SharedBounds;
+use crate::port::Shortcut;
 
 /// The gateway has had these prefixes in the versions of etcd. Clients choose one by `/version`.
 const PREFIXES: [&str; 3] = ["/v3", "/v3beta", "/v3alpha"];
 /// The parts of etcd's gateway that have calls which are not served.
 const UNSERVED: [&str; 2] = ["cluster", "maintenance"];
+/// The calls of these services begin in the task of their connection (E20).
+const SHORT_SERVICES: [&str; 2] = ["/etcdserverpb.KV/", "/etcdserverpb.Lease/"];
 /// How long a health check waits for its read.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// All routes of the port. `admin` changes the policy, as a store.
+/// All routes of the port, and the way of its short calls. `admin` changes the policy, as a store.
 pub fn routes(
     member: Arc<Member>,
     bounds: SharedBounds,
@@ -47,7 +50,7 @@ pub fn routes(
     judge: Judge,
     admin: AdminClient,
     activity: Arc<Activity>,
-) -> Routes {
+) -> (Routes, Shortcut) {
     let front = &member.front;
     let outbox = Outbox::new(front.config().ring_bytes, front.metrics());
     let service = Arc::new(Service {
@@ -80,11 +83,29 @@ pub fn routes(
             http = http.route(&path, post(call(Wire::Json)));
         }
     }
+    let shortcut = shortcut(Arc::clone(&service), guard.clone());
     // The paths of gRPC too: a foreign web page can post any bytes.
     let router = http.merge(grpc).layer(from_fn_with_state(guard, keep_out));
     let probe = Arc::clone(&service);
     let health = HealthService::server(&[], move || check(Arc::clone(&probe)).map(|checked| checked.is_ok()).boxed());
-    Routes::from(router.with_state(service)).add_service(health)
+    (Routes::from(router.with_state(service)).add_service(health), shortcut)
+}
+
+/// Takes the calls of gRPC about keys and leases. They pass the same guard and the same `enter` as in the router, which
+/// also answers each request that the guard refuses.
+fn shortcut(service: Arc<Service>, guard: Guard) -> Shortcut {
+    let is_short = |path: &str| SHORT_SERVICES.iter().any(|service| path.starts_with(service));
+    let calls = CALLS.iter().filter(|(path, ..)| is_short(path));
+    let calls: Vec<_> = calls.map(|&(path, _, handler)| (Uri::from_static(path), handler)).collect();
+    Arc::new(move |request| {
+        let is_call = request.method() == Method::POST && is_grpc(request.headers());
+        match calls.iter().find(|(call, _)| call.path() == request.uri().path()) {
+            Some((call, handler)) if is_call && guard.admit(&request).is_ok() => {
+                Ok(enter(Arc::clone(&service), Wire::Grpc, call, *handler, request))
+            }
+            _ => Err(Box::new(request)),
+        }
+    })
 }
 
 /// Judges each path that is no call.

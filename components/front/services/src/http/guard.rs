@@ -49,19 +49,31 @@ impl Guard {
         Self(Arc::new(hosts.map(|address| address.host().to_ascii_lowercase()).collect()))
     }
 
-    /// Whether a request may be answered. `host` is the port's name in the request.
+    /// Whether a request may be answered.
     ///
     /// # Errors
     /// When a foreign page may be behind it.
-    pub(crate) fn check(&self, method: &Method, host: &str, headers: &HeaderMap) -> Result<(), Intrusion> {
+    pub(crate) fn admit(&self, request: &Request) -> Result<(), Intrusion> {
+        // HTTP/2 names the port in the address and not in a header.
+        let host = match request.headers().get(header::HOST) {
+            Some(host) => String::from_utf8_lossy(host.as_bytes()),
+            None => request.uri().authority().map_or("", Authority::as_str).into(),
+        };
+        self.check(request.method(), &host, request.headers())
+    }
+
+    /// `host` is the port's name in the request.
+    fn check(&self, method: &Method, host: &str, headers: &HeaderMap) -> Result<(), Intrusion> {
         let text = |name: &str| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
         let is_browser = headers.keys().any(|name| {
             *name == header::ORIGIN || *name == header::ACCEPT_LANGUAGE || name.as_str().starts_with("sec-fetch-")
         });
-        let is_node = headers.contains_key("sec-fetch-mode")
-            && !headers.contains_key("sec-fetch-site")
-            && !headers.contains_key(header::ORIGIN);
-        if !is_browser || is_node {
+        let is_node = || {
+            headers.contains_key("sec-fetch-mode")
+                && !headers.contains_key("sec-fetch-site")
+                && !headers.contains_key(header::ORIGIN)
+        };
+        if !is_browser || is_node() {
             return Ok(());
         }
         if !self.is_own(host) {
@@ -93,13 +105,7 @@ impl Guard {
 
 /// Refuses requests behind which a foreign page may be.
 pub async fn keep_out(State(guard): State<Guard>, request: Request, next: Next) -> Response {
-    // HTTP/2 names the port in the address and not in a header.
-    let host = request.headers().get(header::HOST).map(HeaderValue::as_bytes);
-    let host = match (host, request.uri().authority()) {
-        (Some(host), _) => String::from_utf8_lossy(host).into_owned(),
-        (None, authority) => authority.map(ToString::to_string).unwrap_or_default(),
-    };
-    let mut response = match guard.check(request.method(), &host, request.headers()) {
+    let mut response = match guard.admit(&request) {
         Ok(()) => next.run(request).await,
         // Kept open, the connection of a foreign page would use up a connection that a probe needs.
         Err(intrusion) => ([(header::CONNECTION, "close")], refuse(StatusCode::FORBIDDEN, intrusion)).into_response(),

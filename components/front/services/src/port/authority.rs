@@ -12,7 +12,6 @@ use std::task::{Context, Poll, ready};
 use axum::http::uri::Authority;
 use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tonic::transport::server::Connected;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const HEAD_BYTES: usize = 9;
@@ -207,14 +206,6 @@ impl<C: AsyncWrite + Unpin> AsyncWrite for AnyAuthority<C> {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.connection).poll_shutdown(task)
-    }
-}
-
-impl<C: Connected> Connected for AnyAuthority<C> {
-    type ConnectInfo = C::ConnectInfo;
-
-    fn connect_info(&self) -> C::ConnectInfo {
-        self.connection.connect_info()
     }
 }
 

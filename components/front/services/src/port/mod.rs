@@ -1,33 +1,136 @@
 //! Serves a port. All ports of gRPC share this one copy of the code for HTTP/1 and HTTP/2.
+//!
+//! Invariants:
+//! - A call ends when its client resets it, when its connection ends, or at its `grpc-timeout`.
+//! - Only a call that the port's [`Shortcut`] takes does work in the task of its connection (E20).
+//!
+//! Reading order: `authority`, `deadline`, `tasks`, and this file.
 
 mod authority;
+mod deadline;
+mod tasks;
+#[cfg(test)]
+mod tests;
 
+use std::convert::Infallible;
 use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
 
-use futures::future::BoxFuture;
+use axum::Router;
+use axum::body::Body;
+use axum::extract::Request;
+use axum::response::Response;
+use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{BoxStream, TryStreamExt};
-use net::Connection;
+use hyper::body::Incoming;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::server::conn::auto::Builder;
+use net::{Connection, limits};
+use tokio::sync::watch;
+use tonic::codegen::Service;
 use tonic::service::Routes;
-use tonic::transport::Server;
+use tonic::transport::server::Connected;
 
 use self::authority::AnyAuthority;
+use self::tasks::Calls;
+pub(crate) use self::tasks::own_task;
+
+/// Answers short calls without the router, and gives all other requests back.
+pub type Shortcut = Arc<dyn Fn(Request) -> Result<BoxFuture<'static, Response>, Box<Request>> + Send + Sync>;
+
+/// What differs between ports.
+#[derive(Clone)]
+pub struct Settings {
+    /// The window of a connection. A stream gets half of it.
+    pub window_bytes: u32,
+    /// A connection on which nothing comes gets a ping so often.
+    pub ping_interval: Duration,
+    /// It ends if the ping has no answer within this time.
+    pub ping_timeout: Duration,
+    /// The way of the port's short calls.
+    pub shortcut: Option<Shortcut>,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            window_bytes: limits::CONNECTION_WINDOW_BYTES,
+            ping_interval: limits::PROBE_INTERVAL,
+            ping_timeout: limits::PROBE_TIMEOUT,
+            shortcut: None,
+        }
+    }
+}
 
 /// Serves `routes` until `connections` end. Then it answers the calls that are under way, and asks the clients to
-/// connect anew. `window_bytes` replaces the default window of a connection, of which a stream gets half.
+/// connect anew.
 pub fn serve(
-    server: Server,
+    settings: Settings,
     routes: Routes,
-    connections: BoxStream<'static, io::Result<Connection>>,
-    window_bytes: Option<u32>,
-) -> BoxFuture<'static, Result<(), tonic::transport::Error>> {
-    let mut server = server.accept_http1(true);
-    if let Some(bytes) = window_bytes {
-        server = server.initial_connection_window_size(bytes).initial_stream_window_size(bytes / 2);
-    }
-    // Only a server with a signal closes its connections in order.
-    Box::pin(
-        server
-            .add_routes(routes)
-            .serve_with_incoming_shutdown(connections.map_ok(AnyAuthority::new), std::future::pending()),
-    )
+    mut connections: BoxStream<'static, io::Result<Connection>>,
+) -> BoxFuture<'static, io::Result<()>> {
+    let router = routes.prepare().into_axum_router();
+    Box::pin(async move {
+        // Each connection holds a receiver until it ends.
+        let (stop, _) = watch::channel(());
+        while let Some(connection) = connections.try_next().await? {
+            tokio::spawn(converse(connection, settings.clone(), router.clone(), stop.subscribe()));
+        }
+        // The listener closes first, so that no new client waits for the calls of the old ones.
+        drop(connections);
+        stop.send_replace(());
+        stop.closed().await;
+        Ok(())
+    })
+}
+
+/// Serves one connection. When `stop` changes or ends, it takes no further call.
+async fn converse(connection: Connection, settings: Settings, router: Router, mut stop: watch::Receiver<()>) {
+    let calls = Calls::default();
+    let mut builder = Builder::new(calls.clone());
+    builder.http1().timer(TokioTimer::new());
+    builder
+        .http2()
+        .timer(TokioTimer::new())
+        .initial_connection_window_size(settings.window_bytes)
+        .initial_stream_window_size(settings.window_bytes / 2)
+        .max_concurrent_streams(limits::MAX_CALLS)
+        .max_pending_accept_reset_streams(limits::MAX_CANCELLED_CALLS)
+        // A stream that breaks the protocol ends alone, however many have done so before.
+        .max_local_error_reset_streams(None)
+        .keep_alive_interval(settings.ping_interval)
+        .keep_alive_timeout(settings.ping_timeout);
+    let caller = connection.connect_info();
+    let service = service_fn(move |request: Request<Incoming>| {
+        let mut request = request.map(Body::new);
+        request.extensions_mut().insert(caller.clone());
+        let limit = deadline::of(request.headers());
+        let answer = match &settings.shortcut {
+            Some(shortcut) => shortcut(request).unwrap_or_else(|request| route(router.clone(), *request)),
+            None => route(router.clone(), request),
+        };
+        deadline::within(limit, answer).map(Ok::<_, Infallible>)
+    });
+    let mut conversation = pin!(builder.serve_connection(TokioIo::new(AnyAuthority::new(connection)), service));
+    // An error here is that of a client which has gone or speaks no HTTP. Its calls learn of the end by themselves.
+    let work = async {
+        tokio::select! {
+            biased;
+            _ = &mut conversation => return,
+            _ = stop.changed() => conversation.as_mut().graceful_shutdown(),
+        }
+        let _ = conversation.await;
+    };
+    calls.run_beside(work).await;
+}
+
+fn route(mut router: Router, request: Request) -> BoxFuture<'static, Response> {
+    Box::pin(async move {
+        own_task().await;
+        let Ok(response) = router.call(request).await;
+        response
+    })
 }

@@ -1,0 +1,136 @@
+//! Runs the calls of one connection in the task of that connection (E20).
+//!
+//! A task for each call costs a short call more than its work: another thread wakes up, and both threads compete for
+//! the lock of the connection. Here one thread reads a batch of requests, serves them, and writes all answers at once.
+
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::task::{Context, Poll, Wake, Waker};
+
+use futures::future::{BoxFuture, FutureExt};
+use futures::stream::{FuturesUnordered, StreamExt};
+use futures::task::AtomicWaker;
+use hyper::rt::Executor;
+use parking_lot::Mutex;
+
+/// So many calls of one batch begin in the connection's task. One task has one core, so a longer batch is a backlog, and
+/// its other calls get tasks of their own.
+pub(super) const MAX_BATCH: usize = 64;
+/// After so many passes in a row the task lets other tasks run.
+const MAX_PASSES: usize = 4;
+
+type Call = BoxFuture<'static, ()>;
+
+thread_local! {
+    /// Whether the call that this thread polls asks for its own task. `None` outside of a connection's calls.
+    static WANTS_TASK: Cell<Option<bool>> = const { Cell::new(None) };
+}
+
+/// Moves the running call to a task of its own, unless it has one. A call awaits this before long work.
+pub(crate) fn own_task() -> impl Future<Output = ()> {
+    poll_fn(|task| {
+        if WANTS_TASK.get().is_none() {
+            return Poll::Ready(());
+        }
+        WANTS_TASK.set(Some(true));
+        task.waker().wake_by_ref();
+        Poll::Pending
+    })
+}
+
+/// The calls that a connection has read, and that have not begun.
+#[derive(Clone, Default)]
+pub(super) struct Calls(Arc<Mutex<Vec<Call>>>);
+
+impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Calls {
+    fn execute(&self, call: F) {
+        self.0.lock().push(call.boxed());
+    }
+}
+
+impl Calls {
+    /// Runs a connection to its end, and the calls that it reads. The calls in this task end with it.
+    pub(super) async fn run_beside(&self, connection: impl Future<Output = ()>) {
+        let mut connection = pin!(connection);
+        let mut running = FuturesUnordered::new();
+        without_own_wakes(|task| {
+            if connection.as_mut().poll(task).is_ready() {
+                return Poll::Ready(());
+            }
+            for (place, call) in self.0.lock().drain(..).enumerate() {
+                if place < MAX_BATCH {
+                    running.push(until_it_leaves(call));
+                } else {
+                    tokio::spawn(call);
+                }
+            }
+            while let Poll::Ready(Some(())) = running.poll_next_unpin(task) {}
+            Poll::Pending
+        })
+        .await;
+    }
+}
+
+/// Polls a call until it ends, or moves to [its own task](own_task).
+fn until_it_leaves(call: Call) -> impl Future<Output = ()> {
+    let mut call = Some(call);
+    poll_fn(move |task| {
+        WANTS_TASK.set(Some(false));
+        let polled = call.as_mut().map_or(Poll::Ready(()), |call| call.poll_unpin(task));
+        let leaves = WANTS_TASK.take() == Some(true) && polled.is_pending();
+        let Some(call) = call.take_if(|_| leaves) else { return polled };
+        tokio::spawn(call);
+        Poll::Ready(())
+    })
+}
+
+/// Polls again at once if `poll` was woken while it ran, as a connection is by each answer. Tokio would queue the task,
+/// and wake another thread for it.
+async fn without_own_wakes(mut poll: impl FnMut(&mut Context<'_>) -> Poll<()>) {
+    let wakes = Arc::new(Wakes::default());
+    let waker = Waker::from(Arc::clone(&wakes));
+    poll_fn(|task| {
+        wakes.task.register(task.waker());
+        for _ in 0..MAX_PASSES {
+            // A swap, so that this pass sees all that was written before a wake that it replaces.
+            wakes.state.swap(Wakes::POLLING, Ordering::AcqRel);
+            let polled = poll(&mut Context::from_waker(&waker));
+            let rest =
+                || wakes.state.compare_exchange(Wakes::POLLING, Wakes::IDLE, Ordering::AcqRel, Ordering::Acquire);
+            if polled.is_ready() || rest().is_ok() {
+                return polled;
+            }
+        }
+        task.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}
+
+/// Passes a wake on to the task only while that is idle.
+#[derive(Default)]
+struct Wakes {
+    state: AtomicU8,
+    task: AtomicWaker,
+}
+
+impl Wakes {
+    const IDLE: u8 = 0;
+    const POLLING: u8 = 1;
+    const WOKEN: u8 = 2;
+}
+
+impl Wake for Wakes {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        if self.state.swap(Self::WOKEN, Ordering::AcqRel) == Self::IDLE {
+            self.task.wake();
+        }
+    }
+}
