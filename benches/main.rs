@@ -8,7 +8,8 @@
 //! Environment: `RAFTYARD_BENCH_SECONDS` (length of a measured turn, 3), `RAFTYARD_BENCH_ROUNDS` (5; fewer are for
 //! trying things out), `RAFTYARD_BENCH_DIR` (where data goes; a directory of Cargo's by default, never a file system in
 //! memory). `RAFTYARD_BENCH_BEFORE` (another build of `raftyard`, measured beside this one; `make bench` builds the
-//! last release for it, and an empty value asks for none).
+//! last release for it, and an empty value asks for none). `RAFTYARD_BENCH_PROGRAM` (the servers' program in place of
+//! this build, such as that of `make release`; embedded stores stay those of this build).
 //! `RAFTYARD_BENCH_STORES` (the size of the model of `placement`, with 1,000 regions for
 //! each store). `--list` shows the ids, `--large` adds what takes minutes by itself. `--size=N` sets the keys of
 //! `bytes`, `garbage` and `sustained`, the regions of `walks`, the clients of `hot`, each server's clients in

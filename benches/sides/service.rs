@@ -1,7 +1,9 @@
 //! Three stores and a coordinator as processes, and clients that put over the public protocol.
 
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,9 +26,10 @@ use crate::harness::wait;
 /// Longest that the stores may take to lead every region.
 const START: Duration = Duration::from_secs(60);
 
-/// The program `raftyard` that was built with the bench.
+/// The program `raftyard` that `RAFTYARD_BENCH_PROGRAM` names, or else the one that was built with the bench.
 pub fn this_build() -> &'static Path {
-    Path::new(env!("CARGO_BIN_EXE_raftyard"))
+    static NAMED: LazyLock<Option<OsString>> = LazyLock::new(|| std::env::var_os("RAFTYARD_BENCH_PROGRAM"));
+    Path::new(NAMED.as_deref().filter(|path| !path.is_empty()).unwrap_or(env!("CARGO_BIN_EXE_raftyard").as_ref()))
 }
 
 /// The cluster that a turn wants.

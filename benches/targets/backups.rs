@@ -19,9 +19,8 @@ use crate::harness::load::Load;
 use crate::harness::options::Options;
 use crate::harness::report::{Goal, Report};
 use crate::harness::rounds::Spread;
-use crate::sides::service::Service;
+use crate::sides::service::{Service, this_build};
 
-const PROGRAM: &str = env!("CARGO_BIN_EXE_raftyard");
 const VALUE_BYTES: usize = 1024;
 const BATCH_PAIRS: usize = 512;
 const BATCH_CLIENTS: usize = 16;
@@ -67,7 +66,7 @@ fn take_turn(options: &Options) -> Result<Turn, String> {
     let (whole, unfinished) = (folders.path().join("whole"), folders.path().join("unfinished"));
 
     let data = directory(options)?;
-    let source = Service::start(Path::new(PROGRAM), data.path(), 1, &runtime)?;
+    let source = Service::start(this_build(), data.path(), 1, &runtime)?;
     let began = Instant::now();
     fill(&source, batches, &runtime)?;
     let (puts, began) = (speed(began), Instant::now());
@@ -100,7 +99,7 @@ fn take_turn(options: &Options) -> Result<Turn, String> {
     drop((source, data));
 
     let data = directory(options)?;
-    let target = Service::start(Path::new(PROGRAM), data.path(), 1, &runtime)?;
+    let target = Service::start(this_build(), data.path(), 1, &runtime)?;
     let began = Instant::now();
     let restore_peak = finish(ctl(&target, &["restore"], &whole)?)?;
     Ok(Turn {
@@ -130,7 +129,7 @@ fn fill(service: &Service, batches: usize, runtime: &Runtime) -> Result<(), Stri
 }
 
 fn ctl(service: &Service, command: &[&str], folder: &Path) -> Result<Child, String> {
-    let mut ctl = Command::new(PROGRAM);
+    let mut ctl = Command::new(this_build());
     ctl.args(["ctl", "--pd", &service.endpoints().join(",")]).args(command).arg(folder).args(["--from", FIRST_KEY]);
     ctl.stdin(Stdio::null()).stdout(Stdio::null()).spawn().map_err(words)
 }

@@ -5,8 +5,6 @@
 //! keys and what is promised are the same: a write is acknowledged when a majority has it on disk. Etcd's clients are
 //! spread over all members, which its own documentation recommends for writes.
 
-use std::path::Path;
-
 use super::turns::{directory, figures};
 use crate::harness::clients;
 use crate::harness::load::Load;
@@ -16,7 +14,7 @@ use crate::harness::report::{Goal, Report};
 use crate::harness::rounds::{Contender, Spread, take_turns};
 use crate::harness::sample::Sample;
 use crate::sides::etcd::{self, Etcd};
-use crate::sides::service::Service;
+use crate::sides::service::{Service, this_build};
 
 const REGIONS: usize = 16;
 const VALUE_BYTES: usize = 256;
@@ -64,7 +62,7 @@ pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
 }
 
 fn service(load: Load, options: &Options) -> Result<Sample, String> {
-    let program = Path::new(env!("CARGO_BIN_EXE_raftyard"));
+    let program = this_build();
     let (directory, runtime) = (directory(options)?, clients::runtime()?);
     let service = Service::start(program, directory.path(), load.regions, &runtime)?;
     let client = service.connect(CONNECTIONS, &runtime)?;
