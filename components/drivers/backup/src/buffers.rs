@@ -6,10 +6,8 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use crate::chunk::FULL_BYTES;
-
 /// A full chunk fits, packed or plain, unless its last value is very large.
-const BUFFER_BYTES: usize = FULL_BYTES + (2 << 20);
+pub(crate) const BUFFER_BYTES: usize = 18 << 20;
 /// Smaller contents get a buffer of their own size.
 const SMALL_BYTES: usize = 4 << 20;
 /// The most buffers that wait for their next use.
@@ -84,14 +82,14 @@ mod tests {
             buffers.share(buffer)
         };
         drop([filled(SMALL_BYTES - 1), filled(BUFFER_BYTES + 1)]);
-        let part = filled(FULL_BYTES).slice(..1);
+        let part = filled(BUFFER_BYTES).slice(..1);
         assert_eq!(spare(), 0);
         let place = part.as_ptr();
         drop(part);
         assert_eq!(spare(), 1);
         let again = filled(SMALL_BYTES);
         assert_eq!((again.as_ptr(), &again[..]), (place, &b"pairs"[..]));
-        drop([FULL_BYTES; MAX_SPARE + 1].map(filled));
+        drop([BUFFER_BYTES; MAX_SPARE + 1].map(filled));
         assert_eq!(spare(), MAX_SPARE);
     }
 }

@@ -9,13 +9,14 @@ use types::range::HexKey;
 use types::{ClusterKind, KeyRange};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::buffers::Buffers;
+use crate::buffers::{BUFFER_BYTES, Buffers};
 use crate::cluster::Pair;
 use crate::error::BackupError;
 use crate::folder::{Folder, compute, damaged, failed, unreadable};
 
 /// A chunk ends with the pair that reaches this size.
 pub(crate) const FULL_BYTES: usize = 16 << 20;
+const _: () = assert!(FULL_BYTES + FULL_BYTES / 8 <= BUFFER_BYTES);
 /// No chunk is larger, packed or plain.
 pub(crate) const MAX_BYTES: u64 = 32 << 20;
 /// The chunks that are in work at a time, unless the options say otherwise. Each takes about 40 MiB.

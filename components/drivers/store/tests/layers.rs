@@ -1,5 +1,6 @@
 //! A small layer of counters on stepped stores: latches, tenures, waits, borders and full disks (T1 to T8).
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -28,13 +29,19 @@ enum Request {
     /// Waits until the counter has this value.
     Await(u64),
     /// Keeps its latch until its waker is used, and then reads.
-    Hold(&'static Mutex<Option<Waker>>),
+    Hold(&'static Holder),
     /// Writes 4 KiB under a new key of the row.
     Fill(Growth),
     /// Deletes a thousand keys of the row.
     Clear,
     WriteElsewhere,
     Panic,
+}
+
+/// What a [`Request::Hold`] shows of itself.
+struct Holder {
+    waker: Mutex<Option<Waker>>,
+    has_gone_on: AtomicBool,
 }
 
 #[derive(Debug, PartialEq)]
@@ -59,7 +66,10 @@ impl Layer for Counters {
 
     fn declare(&self, _: &Self::Memory, request: &Request, turns: &mut u64) -> Access {
         match request {
-            Request::Hold(_) if *turns > 0 => Access::Read { rows: vec![ROW], at: 0 },
+            Request::Hold(holder) if *turns > 0 => {
+                holder.has_gone_on.store(true, Ordering::SeqCst);
+                Access::Read { rows: vec![ROW], at: 0 }
+            }
             Request::Read => Access::Read { rows: vec![ROW], at: 0 },
             _ => Access::Write { rows: vec![ROW], blocks_from: Some(0) },
         }
@@ -81,9 +91,9 @@ impl Layer for Counters {
                 wakers.lock().unwrap().push(turn.waker());
                 return Ok(Step::Wait(turn.now() + Duration::from_secs(3600)));
             }
-            Request::Hold(waker) if *added == 0 => {
+            Request::Hold(holder) if *added == 0 => {
                 *added = 1;
-                *waker.lock().unwrap() = Some(turn.waker());
+                *holder.waker.lock().unwrap() = Some(turn.waker());
                 return Ok(Step::Hold(turn.now() + Duration::from_secs(3600)));
             }
             Request::Read | Request::Await(_) | Request::Hold(_) => return Ok(Step::Answer(Count(count))),
@@ -206,18 +216,20 @@ fn a_wait_ends_by_its_waker_its_deadline_or_the_end_of_its_tenure() {
 
 #[test]
 fn a_holder_of_few_latches_goes_on_inside_the_call_that_wakes_it_here() {
-    static WAKER: Mutex<Option<Waker>> = Mutex::new(None);
+    static HOLDER: Holder = Holder { waker: Mutex::new(None), has_gone_on: AtomicBool::new(false) };
     for (max_inline_keys, is_here) in [(1, true), (0, false)] {
         let mut config = StoreConfig::default();
         config.reads.max_inline_keys = max_inline_keys;
         let mut layered = Layered::new(3, config);
         layered.call(Request::Add(1)).unwrap();
-        let holder = layered.send(Request::Hold(&WAKER));
+        let holder = layered.send(Request::Hold(&HOLDER));
         layered.cluster.settle();
-        let waker = WAKER.lock().unwrap().take().unwrap();
+        assert!(!HOLDER.has_gone_on.swap(false, Ordering::SeqCst));
+        let waker = HOLDER.waker.lock().unwrap().take().unwrap();
         waker.wake_here();
-        assert_eq!(holder.lock().unwrap().is_some(), is_here);
+        assert_eq!(HOLDER.has_gone_on.load(Ordering::SeqCst), is_here);
         layered.cluster.settle();
+        assert!(HOLDER.has_gone_on.swap(false, Ordering::SeqCst));
         assert_eq!(take(&holder), Some(Ok(Count(1))));
     }
 }

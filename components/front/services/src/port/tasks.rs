@@ -16,8 +16,8 @@ use futures::task::AtomicWaker;
 use hyper::rt::Executor;
 use parking_lot::Mutex;
 
-/// So many calls of one batch begin in the connection's task. One task has one core, so a longer batch is a backlog, and
-/// its other calls get tasks of their own.
+/// So many calls of one batch begin in the connection's task. One task has one core, so a longer batch is a backlog,
+/// and its other calls get tasks of their own.
 pub(super) const MAX_BATCH: usize = 64;
 /// After so many passes in a row the task lets other tasks run.
 const MAX_PASSES: usize = 4;

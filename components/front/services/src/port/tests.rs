@@ -82,7 +82,7 @@ impl Scene {
                 Response::default()
             }
         };
-        let router = Router::new().route(ROUTED, axum::routing::post(answer.clone()));
+        let router = Router::new().fallback(answer.clone());
         let shortcut: Shortcut = Arc::new(move |request| match request.uri().path() {
             SHORT | LONG => Ok(answer(request).boxed()),
             _ => Err(Box::new(request)),
@@ -126,9 +126,12 @@ async fn ends(mut call: Begun) {
 #[tokio::test]
 async fn a_connection_survives_many_cancelled_calls_and_the_patient_call_is_answered() {
     let patient = 2_001;
-    let cancelled = (1..patient).step_by(2).flat_map(|stream| [call(stream, "/", &[]), reset(stream)]);
-    let said: Vec<u8> = cancelled.chain([call(patient, "/", &[])]).flatten().collect();
-    Scene::new(&said).await.expect(HEADERS, patient).await;
+    let cancelled = (1..patient).step_by(2).flat_map(|stream| [call(stream, ROUTED, &[]), reset(stream)]);
+    let said: Vec<u8> = cancelled.chain([call(patient, ROUTED, &[])]).flatten().collect();
+    let mut scene = Scene::new(&said).await;
+    // So each call answers at once.
+    scene.begun = mpsc::unbounded_channel().1;
+    scene.expect(HEADERS, patient).await;
 }
 
 #[tokio::test]
