@@ -3,6 +3,7 @@
 use std::io;
 use std::process;
 
+use futures::future::OptionFuture;
 use observe::Reopen;
 use runtime::spawn::{Spawner, ThreadSpawner};
 use slog::{Logger, info};
@@ -23,7 +24,7 @@ impl Signals {
     /// Listens from now on, by a thread of its own: the thread that handles the signal may be blocked.
     ///
     /// SIGHUP has a log file opened anew. Where there is none, the terminal is gone that shows the log, and the process
-    /// ends.
+    /// ends. Under `nohup` it goes on.
     ///
     /// # Errors
     /// When the thread or the listening cannot be had.
@@ -35,7 +36,9 @@ impl Signals {
             Incoming {
                 terminate: signal(SignalKind::terminate())?,
                 interrupt: signal(SignalKind::interrupt())?,
-                hang_up: signal(SignalKind::hangup())?,
+                hang_up: (log_file.is_some() || !ignores_hang_up())
+                    .then(|| signal(SignalKind::hangup()))
+                    .transpose()?,
                 logger: logger.clone(),
                 log_file: log_file.cloned(),
             }
@@ -66,10 +69,19 @@ impl Signals {
     }
 }
 
+/// Whether the process was started with SIGHUP ignored, as by `nohup`. A handler would undo that.
+fn ignores_hang_up() -> bool {
+    // SAFETY: zeros are a valid `sigaction`. Without a new action, the call only writes the present one there.
+    unsafe {
+        let mut action: libc::sigaction = std::mem::zeroed();
+        libc::sigaction(libc::SIGHUP, std::ptr::null(), &raw mut action) == 0 && action.sa_sigaction == libc::SIG_IGN
+    }
+}
+
 struct Incoming {
     terminate: Signal,
     interrupt: Signal,
-    hang_up: Signal,
+    hang_up: Option<Signal>,
     logger: Logger,
     log_file: Option<Reopen>,
 }
@@ -81,7 +93,7 @@ impl Incoming {
             tokio::select! {
                 _ = self.terminate.recv() => return "SIGTERM",
                 _ = self.interrupt.recv() => return "SIGINT",
-                _ = self.hang_up.recv() => {
+                Some(_) = OptionFuture::from(self.hang_up.as_mut().map(Signal::recv)) => {
                     let Some(log_file) = &self.log_file else { return "SIGHUP" };
                     log_file.ask();
                     // The new file begins with this line.

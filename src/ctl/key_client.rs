@@ -46,8 +46,8 @@ impl KeyClient {
     }
 
     /// For a transactional cluster whose servers know leases.
-    pub async fn with_leases(pd: PdClient, timeout: Duration) -> Result<Self, CtlError> {
-        let hello = database::check(database::hello(&pd).await?)?;
+    pub async fn with_leases(pd: PdClient, space: Option<&str>, timeout: Duration) -> Result<Self, CtlError> {
+        let hello = database::check(database::hello_in(&pd, space).await?)?;
         Ok(Self::Txn(database::of_tool(pd, Some(&hello), timeout)))
     }
 

@@ -217,6 +217,20 @@ fn a_log_that_is_rotated_goes_on_in_a_new_file() {
     assert_eq!(status.code(), Some(0), "{said}");
 }
 
+#[test]
+fn nohup_keeps_a_server_alive_when_its_terminal_closes() {
+    let data = tempfile::tempdir().unwrap();
+    let mut command = std::process::Command::new("nohup");
+    command.args([env!("CARGO_BIN_EXE_raftyard"), "server", "--data-dir", data.path().to_str().unwrap()]);
+    command.args(["--addr", "127.0.0.1:0", "--status-addr", "127.0.0.1:0", "--pd-endpoints", "127.0.0.1:1"]);
+    let mut store = Program::run(command, "");
+    store.wait_for("waiting for the coordinator");
+    store.signal(libc::SIGHUP);
+    store.terminate();
+    let (status, said) = store.end();
+    assert!(status.success() && said.contains("SIGTERM") && !said.contains("SIGHUP"), "{said}");
+}
+
 /// Waits until a file has a text.
 fn wait_for(file: &Path, part: &str) {
     let has_part = || std::fs::read_to_string(file).is_ok_and(|text| text.contains(part));

@@ -11,7 +11,7 @@ use crate::commands::Failure;
 pub enum CertError {
     #[error(
         "{} exists, and is never overwritten: choose another name. `raftyard cert server NAME HOST` and `raftyard cert client NAME` add \
-         certificates to an authority",
+         certificates to an authority. To renew a client's, keep its name, and add --out OTHER",
         .0.display()
     )]
     Exists(PathBuf),

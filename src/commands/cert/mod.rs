@@ -69,9 +69,12 @@ enum CertCommand {
     },
     /// Make DIR/NAME, with a certificate for a client.
     Client {
-        /// The name of the client, and of the new directory.
+        /// The name of the client, which is its user, and of the new directory.
         #[arg(value_parser = names::name)]
         name: String,
+        /// Make DIR/OUT instead. A renewed certificate needs this: it must keep its name to keep its rights.
+        #[arg(long, value_name = "OUT", value_parser = names::name)]
+        out: Option<String>,
         /// The client may read and watch, and may change nothing.
         #[arg(long)]
         read_only: bool,
@@ -97,9 +100,9 @@ fn make(args: &CertArgs, now: u64) -> Result<String, CertError> {
     let home = &args.certs_dir;
     let (authority, path) = match &args.command {
         CertCommand::Create { .. } => (Authority::new(now)?, home.clone()),
-        CertCommand::Server { name, .. } | CertCommand::Client { name, .. } => {
-            (Authority::read(home, now)?, home.join(name))
-        }
+        CertCommand::Server { name, .. }
+        | CertCommand::Client { name, out: None, .. }
+        | CertCommand::Client { out: Some(name), .. } => (Authority::read(home, now)?, home.join(name)),
     };
     let valid = now..authority.end.min(now + args.days * DAY_SECONDS);
     let for_servers = |hosts: &[String]| {
@@ -120,7 +123,7 @@ fn make(args: &CertArgs, now: u64) -> Result<String, CertError> {
             files.extend(for_servers(hosts)?);
             "`raftyard server`"
         }
-        CertCommand::Client { name, read_only } => {
+        CertCommand::Client { name, read_only, .. } => {
             let mark = if *read_only { rights::READ_ONLY_PREFIX } else { "" };
             files.extend(for_client(&format!("{mark}{name}"))?);
             "`raftyard ctl`"

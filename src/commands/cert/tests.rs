@@ -125,3 +125,14 @@ fn each_accepted_host_is_one_that_tls_takes() {
         security.for_server(&address).unwrap();
     }
 }
+
+#[test]
+fn a_renewed_certificate_keeps_the_name_of_its_user() {
+    let dir = tempfile::tempdir().unwrap();
+    let home = dir.path().join("certs");
+    cert(&home, now(), &["create"]).unwrap();
+    cert(&home, now(), &["client", "shop"]).unwrap();
+    assert!(cert(&home, now(), &["client", "shop"]).unwrap_err().contains("--out"));
+    cert(&home, now(), &["client", "shop", "--out", "renewed"]).unwrap();
+    assert_eq!(open(&home, &home.join("renewed"), Holder::Client).name().as_deref(), Some("shop"));
+}

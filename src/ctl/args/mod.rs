@@ -48,9 +48,12 @@ pub struct CtlArgs {
     #[arg(long, global = true, help_heading = EVERYWHERE)]
     pub hex: bool,
     /// The keys are those of the etcd port, as its clients write them. For `kv`, `du`, `region`, `split`, `export`,
-    /// `import`, `backup`, `restore`, `role grant` and `role revoke`.
+    /// `import`, `backup`, `restore`, `top`, `compact`, `quota`, `role grant` and `role revoke`.
     #[arg(long, global = true, help_heading = EVERYWHERE)]
     pub etcd: bool,
+    /// The space of leases for `kv put --ttl` and `kv ttl`; "default" without the flag.
+    #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "SPACE")]
+    pub lease_space: Option<String>,
     /// Do not ask before a command that lowers the number of replicas or cannot be undone. Only a terminal gets such
     /// questions.
     #[arg(long, short, global = true, help_heading = EVERYWHERE)]
@@ -77,6 +80,7 @@ impl CtlArgs {
             json: false,
             hex: false,
             etcd: false,
+            lease_space: None,
             yes: false,
             timeout: TIMEOUT.as_secs(),
             has_timeout: false,

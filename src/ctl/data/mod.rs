@@ -53,7 +53,7 @@ pub async fn run(args: &CtlArgs, cluster: &AdminClient, output: Output, command:
     let client = match (&request, kind) {
         _ if args.etcd => KeyClient::of_etcd(pd, timeout),
         (KeyRequest::PutFor { .. } | KeyRequest::Ttl { .. }, ClusterKind::TXN) => {
-            KeyClient::with_leases(pd, timeout).await?
+            KeyClient::with_leases(pd, args.lease_space.as_deref(), timeout).await?
         }
         (KeyRequest::Txn(_), ClusterKind::Open) => KeyClient::new(ClusterKind::TXN, pd, config),
         _ => KeyClient::new(kind, pd, config),

@@ -216,7 +216,7 @@ metric_set! {
             gauge("pd_regions_waiting", "Regions that wait for a limit to get an operator.");
         pub operators_limited: IntCounter =
             counter("pd_operator_limited_total", "How often a limit kept a region from getting an operator.");
-        pub orders: IntCounter = counter("pd_order_total", "Operator steps sent to stores, repetitions included.");
+        pub orders: IntCounter = counter("pd_order_sent_total", "Operator steps sent to stores, repetitions included.");
         pub scheduled: ByLabel<SchedulerLabel, IntCounter> =
             counters("pd_scheduler_operator_total", "Operators that a scheduler has begun.");
         pub scheduler_operators: ByLabel<SchedulerLabel, IntGauge> =

@@ -181,7 +181,9 @@ impl Member {
             ("debugging_mvcc_slow_watcher_total", "gauge", "", own.slow_watchers.get()),
         ];
         metrics
-            .map(|(name, kind, labels, value)| format!("# TYPE etcd_{name} {kind}\netcd_{name}{labels} {value}\n"))
+            .map(|(name, kind, labels, value)| {
+                format!("# HELP etcd_{name} As in etcd.\n# TYPE etcd_{name} {kind}\netcd_{name}{labels} {value}\n")
+            })
             .concat()
     }
 }

@@ -157,7 +157,15 @@ async fn await_servers(
 /// # Errors
 /// Those of [`GrpcLinks::hello`].
 pub async fn hello(pd: &PdClient) -> Result<Option<HelloResponse>, Error> {
-    GrpcLinks::new(pd.clone(), Arc::new(runtime::clock::MonotonicClock::new())).hello(None).await
+    hello_in(pd, None).await
+}
+
+/// The same for a space of leases.
+///
+/// # Errors
+/// The same, also for an unknown space.
+pub async fn hello_in(pd: &PdClient, space: Option<&str>) -> Result<Option<HelloResponse>, Error> {
+    GrpcLinks::new(pd.clone(), Arc::new(runtime::clock::MonotonicClock::new())).hello(space).await
 }
 
 /// Refuses servers that cannot serve a [`Database`].

@@ -4,9 +4,10 @@ mod retries;
 #[cfg(test)]
 #[expect(clippy::unwrap_used, reason = "tests may")]
 mod tests;
+mod variables;
 
 use std::ffi::OsString;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use backup::{BackupError, Folder, Stored, Work};
 use bytes::Bytes;
@@ -31,6 +32,10 @@ const DEFAULTS: [(Key, &str); 3] = [
 ];
 /// The checksum for a service that knows none.
 const NO_CHECKSUM: &str = "none";
+/// A file of at most this size may be written twice, to test the service.
+const MAX_TRIAL_BYTES: usize = 64 << 10;
+const UNCONDITIONAL: &str = "warning: this service ignores If-None-Match, so two commands can overwrite each other's \
+                             files: run only one at a time for this folder";
 
 /// A prefix in a bucket of S3, or of a service with its protocol. The service must support conditional writes.
 #[derive(Clone)]
@@ -39,6 +44,8 @@ pub struct S3 {
     store: AmazonS3,
     prefix: Path,
     retries: Arc<Retries>,
+    /// Gets a warning if the service ignores the condition of a write. The first small file takes it.
+    unproven: Arc<Mutex<Option<fn(&str)>>>,
     runtime: Arc<OwnRuntime>,
 }
 
@@ -72,6 +79,7 @@ impl S3 {
         }
         let prefix = Path::parse(prefix).map_err(|error| usage(&error))?;
         let builder = builder(environment, &options.settings).map_err(|error| usage(&error))?;
+        variables::check(environment, &options.settings).map_err(|error| usage(&error))?;
         if !options.instance_role && !has_credentials(&builder) {
             let way_out = match builder.get_config_value(&Key::ContainerCredentialsFullUri) {
                 Some(_) => {
@@ -90,7 +98,8 @@ impl S3 {
         let runtime = Builder::new_multi_thread().worker_threads(1).thread_name("backup-s3").enable_all().build();
         let runtime = runtime.map_err(|error| BackupError::Io { file: url.to_owned(), cause: error.to_string() })?;
         let retries = Arc::new(Retries::new(times, options.on_trouble));
-        Ok(Self { url: url.to_owned(), store, prefix, retries, runtime: Arc::new(OwnRuntime(Some(runtime))) })
+        let unproven = Arc::new(Mutex::new(options.on_trouble));
+        Ok(Self { url: url.to_owned(), store, prefix, retries, unproven, runtime: Arc::new(OwnRuntime(Some(runtime))) })
     }
 
     /// Runs a request that moves so many bytes, with its retries, on the folder's own runtime.
@@ -170,7 +179,23 @@ impl Folder for S3 {
     }
 
     fn put<'a>(&'a self, file: &'a str, content: Bytes) -> Stored<'a, ()> {
-        self.request(Some(file), content.len(), move |store, path| put(store, path, content.clone()))
+        Box::pin(async move {
+            let again = content.clone();
+            self.request(Some(file), content.len(), move |store, path| put(store, path, content.clone())).await?;
+            let is_small = again.len() <= MAX_TRIAL_BYTES;
+            let Some(warn) = self.unproven.lock().ok().and_then(|mut warn| warn.take_if(|_| is_small)) else {
+                return Ok(());
+            };
+            // The same content, so a service that takes it has changed nothing.
+            let is_taken = self.request(Some(file), again.len(), move |store, path| {
+                let again = again.clone();
+                async move { Ok(store.put_opts(&path, again.into(), PutMode::Create.into()).await.is_ok()) }
+            });
+            if is_taken.await.unwrap_or(false) {
+                warn(UNCONDITIONAL);
+            }
+            Ok(())
+        })
     }
 
     fn list(&self) -> Stored<'_, Vec<String>> {

@@ -40,7 +40,7 @@ enum Fault {
     Stall,
 }
 
-/// The bucket `bucket`. The objects below `locked` need a checksum.
+/// The bucket `bucket`. The objects below `locked` need a checksum, and those below `careless` are overwritten.
 #[derive(Default)]
 struct Service {
     objects: BTreeMap<String, Vec<u8>>,
@@ -101,7 +101,9 @@ fn answer(stream: &TcpStream, objects: &mut BTreeMap<String, Vec<u8>>, fault: Op
         ("PUT", _) if path.contains("/locked/") && header("x-amz-checksum-sha256").is_none() => {
             (400, String::new(), "InvalidRequest".into())
         }
-        ("PUT", Some(_)) if header("if-none-match") == Some("*") => (412, String::new(), vec![]),
+        ("PUT", Some(_)) if header("if-none-match") == Some("*") && !path.contains("/careless/") => {
+            (412, String::new(), vec![])
+        }
         ("PUT", _) => {
             objects.insert(path.to_owned(), body);
             (200, DATE.to_owned(), vec![])
@@ -227,8 +229,23 @@ fn a_refusal_is_not_repeated() {
         block_on(folder.put("file", "content".into())).unwrap_err();
         block_on(folder.is_empty()).unwrap_err();
     }
-    let without_http = folder("s3://bucket/a", &[("AWS_ALLOW_HTTP", "false")]).unwrap();
-    assert!(!block_on(without_http.is_empty()).unwrap_err().to_string().contains("all tries"));
+    let without_http = folder("s3://bucket/a", &[("AWS_ALLOW_HTTP", "false")]);
+    assert!(without_http.is_err_and(|error| error.to_string().contains("AWS_ALLOW_HTTP")));
+}
+
+#[test]
+fn a_service_without_conditional_writes_gets_one_warning() {
+    static TOLD: Mutex<Vec<String>> = Mutex::new(Vec::new());
+    let options =
+        S3Options { on_trouble: Some(|line| TOLD.lock().unwrap().push(line.to_owned())), ..Default::default() };
+    let (endpoint, _service) = serve();
+    for (url, warnings) in [("s3://bucket/a", 0), ("s3://bucket/careless", 1)] {
+        let folder = folder_at(&endpoint, url, &options, TIMES).unwrap();
+        for file in ["one", "two"] {
+            block_on(folder.put(file, Bytes::from("content"))).unwrap();
+        }
+        assert_eq!(*TOLD.lock().unwrap(), [UNCONDITIONAL].repeat(warnings));
+    }
 }
 
 #[test]
