@@ -8,6 +8,7 @@ use client::admin::{AdminClient, Gathered, Watch};
 use overview::activity::{Missing, Slow, SlowRequest, Top, TopRow};
 use runtime::clock::{SystemWallClock, WallClock};
 use serde_json::json;
+use types::range::HexKey;
 
 use super::error::CtlError;
 use super::keys::Notation;
@@ -20,7 +21,7 @@ pub enum Grouping {
     Client,
     /// The table, or the key up to its first slash or colon.
     Prefix,
-    /// The first key of each request.
+    /// The first key of each request, or the key of its conflict.
     Key,
 }
 
@@ -34,9 +35,15 @@ pub async fn slow(cluster: &AdminClient, output: Output, limit: usize) -> Result
     Ok(gathered.check()?)
 }
 
-/// Shows the load of the last seconds, once.
-pub async fn top(cluster: &AdminClient, output: Output, by: Grouping, limit: usize) -> Result<(), CtlError> {
-    let mut gathered = gather(cluster, "/top").await?;
+/// Shows the load of the last seconds below a prefix, once.
+pub async fn top(
+    cluster: &AdminClient,
+    output: Output,
+    by: Grouping,
+    prefix: &[u8],
+    limit: usize,
+) -> Result<(), CtlError> {
+    let mut gathered = gather(cluster, &format!("/top?prefix={}", HexKey(prefix))).await?;
     let top = gathered.top(limit);
     let (column, rows) = match by {
         Grouping::Client => ("client", &top.clients),
@@ -98,7 +105,7 @@ fn top_table(top: &Top, column: &'static str, rows: &[TopRow], keys: Notation) -
         let is_hex = keys == Notation::Hex && !key_hex.0.is_empty();
         [
             right("requests", load.requests.round()),
-            right("share", format!("{:.0} %", 100.0 * load.requests / top.total.requests)),
+            right("share", format!("{:.0} %", 100.0 * load.requests / top.total.requests.max(1.0))),
             right("bytes", bytes(load.bytes as u64)),
             right("time", format!("{:.0} ms", load.time_ms)),
             right("conflicts", load.conflicts.round()),

@@ -3,7 +3,7 @@
 use std::ffi::OsStr;
 use std::time::Duration;
 
-use overview::collection::GcState;
+use overview::collection::{Barrier, GcState, Owner};
 use overview::usage::{Amount, PrefixUsage, StoreUsage, Usage};
 use serde_json::json;
 use types::{ClusterKind, Timestamp};
@@ -39,11 +39,10 @@ pub async fn run(
         notes.push(format!("Writes that still have a lock are not counted: {}. {remedy}.", usage.locks));
     }
     if usage.truncated {
-        let last = usage.prefixes.iter().max_by_key(|row| &row.prefix.0);
-        let place = last.map(|row| format!(", above all behind {}", name(row, output))).unwrap_or_default();
-        notes.push(format!(
-            "The search has met its limit, so (other keys) may hide prefixes{place}. A PREFIX narrows it."
-        ));
+        notes.push(
+            "(other keys) has the keys without a further prefix. It may also hide prefixes: a PREFIX narrows the search."
+                .to_owned(),
+        );
     }
     notes.extend(cluster.gc_state().await.ok().and_then(retention));
     let mut answer = json!(usage);
@@ -73,8 +72,17 @@ pub fn retention(state: GcState) -> Option<String> {
     if state.history_point.is_some() {
         text += "\nThe etcd port keeps its history until one of its clients compacts it.";
     }
-    if let Some(oldest) = state.barriers().into_iter().min_by_key(|barrier| barrier.safe_point) {
-        text += &format!("\n{:?} holds the versions of the last {}.", oldest.name, age(oldest.safe_point));
+    // A store sets its barrier long before that keeps anything.
+    let point = state.txn_safe_point;
+    let matters = |barrier: &Barrier| !matches!(barrier.owner(), Owner::Store(_)) || barrier.holds(point);
+    if let Some(oldest) = state.barriers().into_iter().filter(matters).min_by_key(|barrier| barrier.safe_point) {
+        let owner = match oldest.owner() {
+            Owner::Hold(name) => format!("The hold {name:?}"),
+            Owner::Backup => "A running backup or export".to_owned(),
+            Owner::Store(store) => format!("A long transaction at store {store}"),
+            Owner::Other => format!("The barrier {:?}", oldest.name),
+        };
+        text += &format!("\n{owner} holds the versions of the last {}.", age(oldest.safe_point));
     }
     Some(text)
 }
@@ -146,6 +154,12 @@ mod tests {
         let state = json!({"kind": "txn", "history_point": 1, "service_gc_safe_points": barriers});
         let text = retention(serde_json::from_value(state).unwrap()).unwrap();
         assert!(text.contains("\"backup\" holds") && text.contains("etcd port"), "{text}");
+        let named = |name: &str| {
+            let state = json!({"kind": "txn", "service_gc_safe_points": [{"service_id": name, "safe_point": 5}]});
+            retention(serde_json::from_value(state).unwrap()).unwrap()
+        };
+        assert!(named("raftyard-hold-backup-once/7").contains("The hold \"backup-once/7\" holds"));
+        assert!(!named("raftyard-store-3-4715").contains("holds"));
         assert_eq!(retention(GcState { kind: "raw".to_owned(), ..GcState::default() }), None);
     }
 }

@@ -41,13 +41,17 @@ pub async fn compact(
     stores: &[StoreName],
     range: &RangeArgs,
 ) -> Result<(), CtlError> {
-    let range = range.parse(output.keys)?;
+    let range = output.stored_range(range.parse(output.keys)?);
     let [start, end] = [range.start, range.end].map(|key| output.borders.stored(key));
     let path = format!("/compact?start_key={}&end_key={}", HexKey(&start), HexKey(&end));
     let stores = chosen(cluster, stores).await?;
     let gathered = Gathered::ask(&cluster.with_timeout(COMPACTION_TIMEOUT), stores, Method::Post, &path).await;
     let signed = gathered.answers.iter().map(|(store, answer)| signed(*store, answer.clone()));
     let answer = json!(signed.collect::<Vec<_>>());
+    // The error names only the first one.
+    for (store, error) in gathered.failed.iter().skip(1) {
+        eprintln!("warning: store {store} has not compacted: {}", error.cause());
+    }
     let compactions: Vec<Compaction> = read(Whom::Pd, answer.clone())?;
     output.show(&answer, || compacted(&compactions))?;
     for Compaction { store_id, gc_error, .. } in &compactions {

@@ -213,7 +213,7 @@ async fn execute(args: &CtlArgs, cluster: &AdminClient) -> Result<(), CtlError> 
     // Before the kind is read: the answer may change it.
     kind::ask_first(args, cluster).await?;
     let id = if args.command.changes_cluster() { cluster_id(cluster).await? } else { None };
-    let kind = if args.command.needs_kind() { cluster.kind().await? } else { ClusterKind::Raw };
+    let kind = if args.command.needs_kind() || args.etcd { cluster.kind().await? } else { ClusterKind::Raw };
     let is_kv = matches!(args.command, CtlCommand::Kv(_));
     let is_literal = is_kv || matches!(args.command, CtlCommand::Du { .. });
     let text = if is_literal { Notation::Literal } else { Notation::Escaped };
@@ -235,7 +235,10 @@ async fn execute(args: &CtlArgs, cluster: &AdminClient) -> Result<(), CtlError> 
         CtlCommand::Coordinator { command } => coordinator::run(args, cluster, output, command.as_ref()).await,
         CtlCommand::Health => health::run(cluster, output).await,
         CtlCommand::Top { by: None, .. } => top::run(cluster, output).await,
-        CtlCommand::Top { by: Some(by), limit } => activity::top(cluster, output, *by, usize::from(*limit)).await,
+        CtlCommand::Top { by: Some(by), prefix, limit } => {
+            let prefix = output.stored_key(output.keys.parse_argument(prefix.as_deref().unwrap_or_default())?);
+            activity::top(cluster, output, *by, &prefix, usize::from(*limit)).await
+        }
         CtlCommand::Slow { limit } => activity::slow(cluster, output, usize::from(*limit)).await,
         CtlCommand::Status => top::status(cluster, output).await,
         CtlCommand::Kv(KvCommand::Keys(command)) => data::run(args, cluster, output, command).await,

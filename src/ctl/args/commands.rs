@@ -53,6 +53,9 @@ pub enum CtlCommand {
         /// Show the load of the last 10 seconds instead, once: requests, bytes, time and conflicts.
         #[arg(long, value_enum)]
         by: Option<Grouping>,
+        /// Only the keys that begin with this. --by prefix then shows the next level.
+        #[arg(long, value_name = "KEY", requires = "by")]
+        prefix: Option<std::ffi::OsString>,
         /// The most rows of --by.
         #[arg(long, value_name = "N", default_value_t = 20, requires = "by")]
         #[arg(value_parser = clap::value_parser!(u16).range(1..=MAX_ROWS as i64))]
@@ -121,7 +124,7 @@ pub enum CtlCommand {
         #[arg(long)]
         exact: bool,
     },
-    /// Compact the data of stores, and wait for the end. Old versions below the GC safe point are deleted first.
+    /// Compact the data of stores, and wait for the end. Versions older than gc.life-time are deleted first.
     Compact {
         /// The stores' ids or addresses; all stores when none is given.
         #[arg(value_name = "STORE")]

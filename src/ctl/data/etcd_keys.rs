@@ -40,10 +40,11 @@ pub async fn protect(client: &txn::Client, written: &KeyRange) -> Result<(), Ctl
 
 /// Refuses `--etcd` where it would have no effect.
 pub async fn check_flag(command: &CtlCommand, cluster: &AdminClient) -> Result<(), CtlError> {
-    use CtlCommand::{Bulk, Du, Escaped, Kv, Region, Rights, Split};
+    use CtlCommand::{Bulk, Compact, Du, Escaped, Kv, Region, Rights, Split, Top};
     let is_grant = matches!(command, Rights(command) if command.takes_etcd());
     if !is_grant
         && !matches!(command, Kv(KvCommand::Keys(_)) | Escaped(_) | Region(_) | Split { .. } | Du { .. } | Bulk(_))
+        && !matches!(command, Top { by: Some(_), .. } | Compact { .. })
     {
         let advice = "this command does not take --etcd: leave the flag out, and write 'etcd/k/' before each key; or use etcdctl";
         return Err(CtlError::Usage(advice.to_owned()));

@@ -398,6 +398,11 @@ pub trait StateEngine: StateRead + 'static {
     /// later (D20).
     fn compact(&self, _: &KeyRange) {}
 
+    /// How many flushes and compactions have failed since the engine was opened.
+    fn background_errors(&self) -> u64 {
+        0
+    }
+
     /// Tells whether the disk is low on space. As long as it is, what was deleted and flushed gives its space back
     /// soon, and not once there is much of it.
     fn set_low_on_space(&self, _: bool) {}

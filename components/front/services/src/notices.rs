@@ -28,6 +28,7 @@ use tonic::{Request, Response, Status};
 use types::{ClusterKind, ColumnFamily, Instant, KeyRange, RequestError, StoreId};
 
 use crate::access::{Access, denied};
+use crate::activity::{self, Activity};
 
 /// The most streams of one server.
 const MAX_STREAMS: usize = 1024;
@@ -45,6 +46,7 @@ const PAGE_BYTES: usize = 1 << 20;
 pub(crate) struct NoticesService {
     cluster: Arc<Cluster>,
     streams: Arc<Semaphore>,
+    activity: Arc<Activity>,
 }
 
 /// The cluster over gRPC.
@@ -56,11 +58,11 @@ struct Cluster {
 }
 
 /// The service of a store.
-pub fn service(store: StoreHandle, pd: PdClient, clock: Arc<dyn Clock>) -> NoticesServer {
+pub fn service(store: StoreHandle, pd: PdClient, clock: Arc<dyn Clock>, activity: Arc<Activity>) -> NoticesServer {
     let links = GrpcLinks::new(pd.clone(), clock).of_store(store.ident().store);
     let raw = RawClient::new(pd.clone(), ClientConfig::default());
     let cluster = Arc::new(Cluster { store, pd, links, raw });
-    NoticesServer::new(NoticesService { cluster, streams: Arc::new(Semaphore::new(MAX_STREAMS)) })
+    NoticesServer::new(NoticesService { cluster, streams: Arc::new(Semaphore::new(MAX_STREAMS)), activity })
         .max_decoding_message_size(MAX_REQUEST_BYTES)
 }
 
@@ -99,8 +101,14 @@ impl Notices for NoticesService {
             }
         });
         // A revocation ends the stream at its next message, which may be an empty one (J7).
-        let judged =
-            messages.map(move |message: Result<feed::Notice, Status>| judge_watch(&mut access, &range).and(message));
+        let activity = Arc::clone(&self.activity);
+        let judged = messages.map(move |message: Result<feed::Notice, Status>| {
+            if let Ok(feed::Notice { kind: Some(Kind::Changed(ChangedKey { key, value })) }) = &message {
+                let bytes = key.len() + value.as_ref().map_or(0, Bytes::len);
+                activity.report_events(&access, activity::Source::Main, key, bytes);
+            }
+            judge_watch(&mut access, &range).and(message)
+        });
         Ok(Response::new(Box::pin(judged)))
     }
 }

@@ -265,9 +265,9 @@ impl<'a> Waits<'a> {
         self.log.now().since(self.began)
     }
 
-    /// Whether the request has met another transaction.
-    pub fn has_obstacle(&self) -> bool {
-        self.obstacle.is_some()
+    /// The last key at which the request has met another transaction.
+    pub fn obstacle(&self) -> Option<&[u8]> {
+        self.obstacle.as_deref()
     }
 
     /// The times of a request that has ended after `total`, or is dropped then.

@@ -185,15 +185,20 @@ impl Request {
 }
 
 impl Answer {
-    /// Whether another transaction has kept the request from succeeding.
-    pub fn is_conflict(&self) -> bool {
+    /// The key at which another transaction has kept the request from succeeding. It is empty if the answer names none.
+    pub fn conflict(&self) -> Option<&[u8]> {
         use txn::command_response::Outcome::{Again, Locked, RangeLocked};
-        match self {
-            Self::Command(response) => matches!(response.outcome, Some(Locked(_) | RangeLocked(_) | Again(_))),
-            _ => self
-                .first_key_error()
-                .is_some_and(|it| it.locked.is_some() || it.conflict.is_some() || it.deadlock.is_some()),
+        if let Self::Command(response) = self {
+            return match response.outcome.as_ref()? {
+                Locked(lock) => Some(&lock.key),
+                RangeLocked(key) => Some(key),
+                Again(_) => Some(&[]),
+                _ => None,
+            };
         }
+        let error = self.first_key_error()?;
+        let key = error.locked.as_ref().map(|lock| &lock.key).or(error.conflict.as_ref().map(|conflict| &conflict.key));
+        key.or(error.deadlock.as_ref().map(|deadlock| &deadlock.lock_key)).map(|key| &key[..])
     }
 
     /// The bytes of the data that a read has found.

@@ -28,6 +28,23 @@ pub fn prefix_of(key: &[u8]) -> &[u8] {
     &key[..separator.map_or(start, |at| at + 1)]
 }
 
+/// The prefix of a key one level below its first `parent` bytes. All keys that begin with the result have that result.
+pub fn prefix_below(parent: usize, key: &[u8]) -> Option<&[u8]> {
+    // Only the prefix of a table ends with a zero. A table has no levels.
+    if let table @ [.., 0] = prefix_of(key) {
+        return (table.len() > parent).then_some(table);
+    }
+    // The first byte ends no prefix, so the parent's last byte takes its place.
+    let from = root_bytes(key).max(parent.saturating_sub(1));
+    let end = from + prefix_of(key.get(from..)?).len();
+    (end > from).then_some(&key[..end])
+}
+
+/// The bytes in front of a key's first level: the prefixes of etcd's clients count as that level.
+pub fn root_bytes(key: &[u8]) -> usize {
+    [ETCD_KEYS, &b"etcd/"[..]].into_iter().find(|root| key.starts_with(root)).map_or(0, <[u8]>::len)
+}
+
 /// A prefix or a key as printable text: `orders/`, `table stock`, `etcd /app/`, or `(no prefix)`.
 pub fn name_of(prefix: &[u8]) -> String {
     let shown = |bytes: &[u8]| if bytes.is_empty() { "(no prefix)".to_owned() } else { text(bytes) };
@@ -222,6 +239,25 @@ mod tests {
         ];
         for (key, name) in cases {
             assert_eq!(name_of(prefix_of(key)), name);
+        }
+    }
+
+    #[test]
+    fn a_prefix_is_one_level_below_its_parent() {
+        for (parent, key, prefix) in [
+            ("", "a/b/c", Some("a/")),
+            ("a", "a/b/c", Some("a/")),
+            ("a/", "a/b/c", Some("a/b/")),
+            ("a/b/", "a/b/c", None),
+            ("", "", None),
+            ("", "/a/b", Some("/a/")),
+            ("", "etcd/id", None),
+            ("", "etcd/k/a", None),
+            ("", "etcd/k//a/b", Some("etcd/k//a/")),
+            ("", "\x02t\0\x02a/b\0", Some("\x02t\0")),
+            ("\x02t\0", "\x02t\0\x02a/b\0", None),
+        ] {
+            assert_eq!(prefix_below(parent.len(), key.as_bytes()), prefix.map(str::as_bytes), "{key:?}");
         }
     }
 

@@ -6,6 +6,13 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+/// The barrier of a hold has this name, with the hold's name behind it. The crate `txn` sets such barriers.
+pub const HOLD_BARRIER: &str = "raftyard-hold-";
+/// The barriers of stores have this name, with the store's id behind it, and then a number for the store's start.
+const STORE_BARRIER: &str = "raftyard-store-";
+/// The barrier of a running backup or export has this name, with its timestamp behind it.
+const BACKUP_BARRIER: &str = "raftyard-backup-";
+
 /// What one store knows of the collection.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
@@ -20,6 +27,8 @@ pub struct Collection {
     pub life_time_seconds: u64,
     /// Whether the store advances the safe points while it leads the first region.
     pub walks: bool,
+    /// Whether the store's last resolve-locks pass has ended at a barrier. The barrier may have moved since then.
+    pub is_held_back: bool,
     /// Why old versions stay, if the store sees a reason.
     #[serde(rename = "trouble")]
     pub last_error: Option<String>,
@@ -86,6 +95,34 @@ pub struct Barrier {
     pub safe_point: u64,
     /// In seconds since the Unix epoch.
     pub expired_at: i64,
+}
+
+/// Who has set a barrier.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Owner<'a> {
+    /// A watcher or a log backup, by the name of its hold.
+    Hold(&'a str),
+    /// A full backup or an export.
+    Backup,
+    /// The store with this id, for a long transaction.
+    Store(&'a str),
+    /// Another program.
+    Other,
+}
+
+impl Barrier {
+    /// Its name tells it.
+    pub fn owner(&self) -> Owner<'_> {
+        let store = self.name.strip_prefix(STORE_BARRIER).and_then(|rest| rest.split('-').next());
+        let backup = self.name.starts_with(BACKUP_BARRIER).then_some(Owner::Backup);
+        let hold = self.name.strip_prefix(HOLD_BARRIER).map(Owner::Hold);
+        hold.or(store.map(Owner::Store)).or(backup).unwrap_or(Owner::Other)
+    }
+
+    /// Whether the transaction safe point has reached it. Our coordinator stops just below a barrier.
+    pub fn holds(&self, txn_safe_point: u64) -> bool {
+        self.safe_point.saturating_sub(1) <= txn_safe_point
+    }
 }
 
 /// The newest safe points that a store knows.

@@ -30,6 +30,9 @@ use crate::poll::Poll;
 use crate::summary::RegionSummary;
 use crate::upgrade::Upgrade;
 
+/// It stands before the last resort, which is a recovery.
+const RESTORE_QUORUM: &str = "Start the stores that are down, or repair the network.";
+
 /// Most ids that a sentence names.
 const NAMED: usize = 10;
 
@@ -184,6 +187,42 @@ impl Kind {
     pub fn is_critical(self) -> bool {
         self <= Self::PdSilent
     }
+
+    /// What to do. `None` where that depends on the case, so that each sentence has its own remedy.
+    #[rustfmt::skip]
+    const fn remedy(self) -> Option<&'static str> {
+        Some(match self {
+            Self::RegionsFrozen => "Start the stores that are down. If one is lost for good, see `raftyard ctl region thaw --help`.",
+            Self::RegionsStalled => "Mend the stores that hang or are down, or choose another leader with `raftyard ctl transfer`.",
+            Self::NoRegion => "Start the stores that are down: their leaders report these keys.",
+            Self::ReplicasDiffer => "Keep the logs, and check the machines. If the other followers differ too, the leader is the \
+                wrong one. See \"Replicas differ\" in docs/alerts.md.",
+            Self::DiskFull | Self::DiskNearlyFull => "Enlarge the disk, or remove other programs' files; `raftyard ctl du` shows \
+                which keys take the space. Delete no file of the data directory.",
+            Self::StoreSilent => "Start it, or repair its network.",
+            Self::StoreNotServing => "Wait if it starts or stops; otherwise read its log.",
+            Self::ClientsRefused => "Check that the advertised addresses are reachable, and read the servers' logs.",
+            Self::PdSilent => "Check the addresses and the certificates, and that the coordinator runs.",
+            Self::ReplicasMissing | Self::CoordinatorVotersMissing => "Start the stores that are down, or add a store.",
+            Self::NotIsolated => "Add stores in other locations, or correct the labels.",
+            Self::MembershipDiffers => "If it stays, move the coordinator with `raftyard ctl coordinator transfer STORE`.",
+            Self::RepairsStalled => "`raftyard ctl config` shows the settings, and `raftyard ctl store` which stores are down or full.",
+            Self::EvictionStalled => "Do not stop the store yet; `raftyard ctl operator` shows the moves.",
+            Self::WatchStalled | Self::EtcdStuck => "Start the stores that are down; `raftyard ctl locks` shows a transaction in the way.",
+            Self::SweepsFail => "Read its log, and choose other leaders with `raftyard ctl transfer`.",
+            Self::KeyLeasesStay => "Mend the other problems first; the store's log has more.",
+            Self::RenewalFailed => "Correct the files before you restart it.",
+            Self::MembersDown | Self::MembersPending => "Wait if a store has just started; otherwise check its disk and its network.",
+            Self::StatusSilent => "Check its advertised status address, and the firewalls.",
+            Self::NotFounded | Self::AwaitsCopies | Self::RegionsOverlap | Self::NoQuorum | Self::RecoveryUnfinished
+            | Self::HistoryDiverged | Self::NoWholeReplica | Self::StoreDamaged | Self::StoreHangs | Self::StoresCutOff | Self::StoreTooOld
+            | Self::CoordinatorLeaderless | Self::StoreSlow | Self::StoresOverloaded | Self::StaleLocks | Self::OneReplica
+            | Self::PolicyLate | Self::TtlMissing | Self::ClockDiffers | Self::TimestampsAhead | Self::LowOnSpace
+            | Self::StoreSheds | Self::RuleUnmet | Self::SchedulersWait | Self::BackupBehind | Self::HoldForgotten
+            | Self::SafePointStill | Self::BlobGarbageStays | Self::ExpiryBehind | Self::CertificateExpires
+            | Self::NotChecked => return None,
+        })
+    }
 }
 
 /// Something that is wrong.
@@ -193,7 +232,7 @@ pub struct Problem {
     /// See [`Kind::is_critical`]. Other problems are warnings.
     #[serde(rename = "grave")]
     pub is_critical: bool,
-    /// A sentence that names the stores and regions.
+    /// Sentences that name the stores and regions, and the remedy.
     pub text: String,
     pub store_ids: Vec<u64>,
     /// At most 100 of its regions.
@@ -202,6 +241,7 @@ pub struct Problem {
 
 impl Problem {
     fn new(kind: Kind, text: String) -> Self {
+        let text = kind.remedy().iter().fold(text, |text, remedy| format!("{text} {remedy}"));
         Self { kind, is_critical: kind.is_critical(), text, store_ids: Vec::new(), region_ids: Vec::new() }
     }
 
@@ -234,13 +274,16 @@ pub(crate) fn find(poll: &Poll, summary: &RegionSummary, unix_ms: u64) -> Vec<Pr
     problems.extend(watches::find(poll));
     problems.extend(expiry::find(poll));
     for (what, cause) in &poll.unanswered {
-        problems.push(Problem::new(Kind::NotChecked, format!("The coordinator did not report {what}: {cause}.")));
+        let text = format!("The coordinator did not report {what}: {cause}. Ask again, and then read its log.");
+        problems.push(Problem::new(Kind::NotChecked, text));
     }
     let checked = poll.regions.len();
     let all = poll.region_count;
     if checked < all {
-        problems
-            .push(Problem::new(Kind::NotChecked, format!("Only the first {checked} of {all} regions were examined.")));
+        let text = format!(
+            "Only the first {checked} of {all} regions were examined. Let regions be larger: raftstore.region-split-size."
+        );
+        problems.push(Problem::new(Kind::NotChecked, text));
     }
     problems.sort();
     problems

@@ -6,10 +6,8 @@
 use serde::{Deserialize, Serialize};
 use types::Timestamp;
 
+pub use crate::collection::HOLD_BARRIER;
 use crate::collection::{Barrier, GcState};
-
-/// The barrier of a hold has this name, with the hold's name behind it. The crate `txn` sets such barriers.
-pub const HOLD_BARRIER: &str = "raftyard-hold-";
 
 /// The streams of watches at one server.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]

@@ -274,4 +274,12 @@ impl DiskWatch {
         let Some(DiskSpace { capacity, available }) = self.env.engines.disk.space() else { return true };
         bytes.saturating_add(self.env.config.reserve.of(capacity) / 2) <= available
     }
+
+    /// Whether each step of a compaction of so many bytes fits. A step takes the first levels, or one piece of the
+    /// others. The reserve has room for several pieces.
+    pub(crate) fn fits_compaction(&self, bytes: u64) -> bool {
+        let DiskStatus { capacity, is_full, .. } = self.status();
+        let step = self.env.engines.state.compaction_bytes() + self.env.config.reserve.of(capacity) / 4;
+        !is_full || self.fits_temporary_file(bytes.min(step))
+    }
 }

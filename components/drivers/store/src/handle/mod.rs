@@ -5,6 +5,7 @@
 //! Invariant: each responder gets exactly one answer, also when the store is busy, stops or has failed.
 
 mod catch_up;
+mod compaction;
 mod expiry;
 mod layers;
 mod links;

@@ -1,6 +1,8 @@
 //! Starts a resolve-locks pass when the GC safe point has become old (T19).
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use futures::future::try_join;
 use slog::debug;
@@ -22,9 +24,18 @@ pub async fn run(cluster: ClusterSession, config: GcConfig, reports: Arc<Reports
         let leads = host.led(&[], 1).first().is_some_and(|led| led.region.range.start.is_empty());
         // The safe point's age is the timer. A timer in the leader would begin again with each election.
         let result = if leads { look(&cluster, &config, &reports).await } else { Ok(None) };
+        if !leads || result.is_err() {
+            reports.is_held_back.store(false, Ordering::Relaxed);
+        }
         let stopped = |error| Some(format!("the resolve-locks pass that advances the safe point has stopped: {error}"));
         reports.report(Task::ResolveLocks, result.unwrap_or_else(stopped));
     }
+}
+
+/// One pass without pauses, for which a person waits.
+pub async fn now(cluster: &ClusterSession, config: &GcConfig) -> Result<(), Error> {
+    let target = cluster.timestamp().await?.minus(config.lives(1));
+    resolve_locks(cluster, target, Duration::ZERO).await.map(drop)
 }
 
 /// Resolves the old locks if a pass is due. Says what holds the safe point back, if it is far behind.
@@ -37,12 +48,13 @@ async fn look(cluster: &ClusterSession, config: &GcConfig, reports: &Reports) ->
         return Ok(None);
     }
     let after = resolve_locks(cluster, now.minus(config.lives(1)), config.lives(1) / PAUSES_PER_LIFE).await?;
+    reports.is_held_back.store(after.txn < now.minus(config.lives(1)), Ordering::Relaxed);
     if after.gc > before.gc {
         *reports.last_walk.lock() = Some(cluster.host().now());
         debug!(reports.logger, "a resolve-locks pass has advanced the safe point"; "safe_point" => after.gc.get());
     }
     Ok((now.since(after.gc) > config.lives(3)).then(|| {
         let point = after.txn;
-        format!("a barrier holds the safe point at {point}: end the long reader, transaction or backup that has set it")
+        format!("a barrier holds the safe point at {point}, for a backup, a watcher or a long transaction")
     }))
 }

@@ -103,6 +103,24 @@ pub async fn gc_now(cluster: &ClusterSession, range: &KeyRange) -> Result<(), Er
     gc(cluster, range, Timestamp::ZERO, FAST_RATE, &mut 0).await.map(drop)
 }
 
+/// The same, but repeats the pass for some time while a leader knows only an older safe point.
+pub async fn gc_at(
+    cluster: &ClusterSession,
+    range: &KeyRange,
+    safe_point: Timestamp,
+    patience: Duration,
+) -> Result<(), Error> {
+    const TRIES: u32 = 20;
+    for _ in 0..TRIES {
+        let history = gc(cluster, range, safe_point, FAST_RATE, &mut 0).await?;
+        if history.is_some() {
+            return Ok(());
+        }
+        cluster.host().sleep(patience / TRIES).await;
+    }
+    gc_now(cluster, range).await
+}
+
 /// Runs GC on a range of stored keys, also across a split or a change of leader. Gives the history that stays, or
 /// `None` if a leader knows only an older safe point.
 async fn gc(

@@ -17,6 +17,7 @@ mod safe_points;
 mod status;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use mvcc::{Mvcc, TaskQueue};
 use slog::Logger;
@@ -38,6 +39,7 @@ pub struct Tasks {
     client: Client,
     gate: Gate,
     mvcc: Mvcc,
+    config: GcConfig,
     reports: Arc<Reports>,
 }
 
@@ -62,8 +64,8 @@ pub fn start(
     if config.walks {
         host.spawn(advance::run(cluster.clone(), config.clone(), Arc::clone(&reports)));
     }
-    host.spawn(gc::run(cluster, mvcc.clone(), config, Arc::clone(&reports)));
-    Tasks { client: client.clone(), gate: Gate::new(client), mvcc, reports }
+    host.spawn(gc::run(cluster, mvcc.clone(), config.clone(), Arc::clone(&reports)));
+    Tasks { client: client.clone(), gate: Gate::new(client), mvcc, config, reports }
 }
 
 impl Tasks {
@@ -77,6 +79,32 @@ impl Tasks {
         if let Ok(safe_points) = self.client.safe_points().await {
             self.mvcc.learn(safe_points);
         }
+    }
+
+    /// Advances the safe points now, as far as the life time and the barriers allow, unless that is left to an
+    /// application. Then asks for them.
+    ///
+    /// # Errors
+    /// When the resolve-locks pass has stopped.
+    pub async fn advance_safe_points(&self) -> Result<(), Error> {
+        let cluster = self.client.cluster().in_background();
+        let advanced = if self.config.walks { advance::now(&cluster, &self.config).await } else { Ok(()) };
+        self.renew_safe_points().await;
+        advanced
+    }
+
+    /// The same as [`gc`](Self::gc), but waits a little for leaders that do not know this store's safe point yet.
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn gc_up_to_safe_point(&self, range: &KeyRange) -> Result<(), Error> {
+        let cluster = self.client.cluster().in_background();
+        gc::gc_at(&cluster, range, self.mvcc.safe_points().gc, 2 * self.config.poll_period()).await
+    }
+
+    /// Whether this store's last resolve-locks pass has run to its end, and only a barrier has limited it.
+    pub fn is_held_back(&self) -> bool {
+        self.reports.is_held_back.load(Ordering::Relaxed)
     }
 
     /// Runs GC on a range of stored keys now, at the leaders of its regions (T20).

@@ -1,5 +1,6 @@
 //! What a store knows of the collection of old versions.
 
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -40,12 +41,18 @@ pub enum Task {
 pub struct Reports {
     pub logger: Logger,
     pub last_walk: Mutex<Option<Instant>>,
+    pub is_held_back: AtomicBool,
     last_errors: Mutex<[Option<String>; 3]>,
 }
 
 impl Reports {
     pub fn new(logger: Logger) -> Self {
-        Self { logger, last_walk: Mutex::default(), last_errors: Mutex::default() }
+        Self {
+            logger,
+            last_walk: Mutex::default(),
+            is_held_back: AtomicBool::new(false),
+            last_errors: Mutex::default(),
+        }
     }
 
     /// Notes how a task's last round went. The log gets only the beginning and the end of a series of errors.

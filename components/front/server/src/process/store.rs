@@ -455,7 +455,7 @@ async fn start(
     let routes = kv
         .add_to(routes, Some(forwarder))
         .add_service(health::service(handle.clone()))
-        .add_service(notices::service(handle.clone(), pd.clone(), Arc::clone(&clock)))
+        .add_service(notices::service(handle.clone(), pd.clone(), Arc::clone(&clock), Arc::clone(&activity)))
         .add_service(transport.service())
         .add_service(transport.snapshot_service());
     let routes = access::guard(routes, &judge);

@@ -51,7 +51,8 @@ pub(crate) struct Report<'a> {
     pub(crate) key: &'a [u8],
     /// Those of the request and its answer.
     pub(crate) bytes: usize,
-    pub(crate) is_conflict: bool,
+    /// The key at which it has met a lock, a newer write or a failed compare.
+    pub(crate) conflict: Option<&'a [u8]>,
 }
 
 impl Activity {
@@ -87,12 +88,20 @@ impl Activity {
     #[inline]
     pub(crate) fn report<'a>(&self, report: &Report<'_>, time: Duration, details: impl FnOnce() -> Slow<'a>) {
         if report.source != Source::Inner {
-            let cost = Cost { bytes: report.bytes as u64, time, is_conflict: report.is_conflict };
-            self.sampler.note(report.access, report.key, report.source == Source::Etcd, cost);
+            let is_conflict = report.conflict.is_some();
+            let cost = Cost { bytes: report.bytes as u64, time, is_conflict, is_event: false };
+            let key = report.conflict.unwrap_or(report.key);
+            self.sampler.note(report.access, key, report.source == Source::Etcd, cost);
         }
         if self.log.is_slow(time) {
             self.tell(report, time, details());
         }
+    }
+
+    /// Takes an answer of a watch, by its first key.
+    pub(crate) fn report_events(&self, access: &Access, source: Source, key: &[u8], bytes: usize) {
+        let cost = Cost { bytes: bytes as u64, is_event: true, ..Cost::default() };
+        self.sampler.note(access, key, source == Source::Etcd, cost);
     }
 
     #[cold]
@@ -121,19 +130,26 @@ pub(crate) struct Running<'a> {
     has_ended: bool,
 }
 
-impl Running<'_> {
+impl<'a> Running<'a> {
     /// Awaits a step of the request, and notes its phases.
     pub(crate) fn follow<F: Future + Unpin>(&mut self, mut step: F) -> impl Future<Output = F::Output> {
         poll_fn(move |context| self.waits.poll(&mut step, context))
+    }
+
+    /// Notes that the request's compare of this key has failed.
+    pub(crate) fn lose_at(&mut self, key: &'a [u8]) {
+        self.report.conflict = Some(key);
     }
 
     /// Reports the request, and gives its time.
     pub(crate) fn end(&mut self, answer_bytes: usize, error: Option<&dyn Display>) -> Duration {
         self.has_ended = true;
         self.report.bytes += answer_bytes;
-        self.report.is_conflict = self.waits.has_obstacle();
+        // An obstacle may also be a record of a lease, which no client knows.
+        let obstacle = self.waits.obstacle().map(|stored| stored.strip_prefix(ETCD_KEYS).unwrap_or(self.report.key));
+        let report = Report { conflict: self.report.conflict.or(obstacle), ..self.report };
         let total = self.waits.elapsed();
-        self.activity.report(&self.report, total, || {
+        self.activity.report(&report, total, || {
             let details = self.waits.end(total);
             Slow { error: error.map(ToString::to_string).or(details.error), ..details }
         });

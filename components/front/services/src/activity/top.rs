@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use layer::slow::cut;
-use overview::activity::{Load, MAX_KEY_BYTES, MAX_ROWS, Top, TopRow, name_of, prefix_of};
+use overview::activity::{Load, MAX_KEY_BYTES, MAX_ROWS, Top, TopRow, name_of, prefix_below, prefix_of};
 use overview::answers::HexBytes;
 use parking_lot::Mutex;
 use rights::ETCD_KEYS;
@@ -37,6 +37,8 @@ pub(super) struct Cost {
     pub(super) time: Duration,
     /// Whether it has met a lock or a newer write.
     pub(super) is_conflict: bool,
+    /// Whether it is an answer of a watch, and so no request.
+    pub(super) is_event: bool,
 }
 
 impl Cost {
@@ -91,7 +93,7 @@ impl Default for Sampler {
 }
 
 impl Sampler {
-    /// Notes a request that has ended. `key` is its first key, as the client has sent it.
+    /// Notes a request that has ended. `key` is as the client has sent it.
     #[inline]
     pub(super) fn note(&self, access: &Access, key: &[u8], is_etcd: bool, cost: Cost) {
         let draw = self.draw();
@@ -143,17 +145,22 @@ impl Sampler {
         }
     }
 
-    /// The load of the last seconds.
-    pub fn top(&self) -> Top {
+    /// The load of the last seconds below a prefix. Its rows of prefixes lie one level deeper.
+    pub fn top(&self, parent: &[u8]) -> Top {
         let past = self.past.lock().clone();
         let mut top = Top::default();
         for (length, second) in past {
             top.period_ms += length.as_millis() as u64;
             for Sample { client, key, cost, .. } in &second.samples {
                 let key = &second.keys[key.clone()];
+                if !key.starts_with(parent) {
+                    continue;
+                }
+                let prefix =
+                    if parent.is_empty() { prefix_of(key) } else { prefix_below(parent.len(), key).unwrap_or(parent) };
                 let requests = (second.stride as f64 / cost.units() as f64).max(1.0);
                 let load = Load {
-                    requests,
+                    requests: if cost.is_event { 0.0 } else { requests },
                     bytes: requests * cost.bytes as f64,
                     time_ms: requests * cost.time.as_secs_f64() * 1e3,
                     conflicts: if cost.is_conflict { requests } else { 0.0 },
@@ -161,7 +168,7 @@ impl Sampler {
                 let row = |name, key: &[u8]| TopRow { name, key_hex: HexBytes(Bytes::copy_from_slice(key)), load };
                 top.total.add(load);
                 top.clients.push(row(client.to_string(), &[]));
-                top.prefixes.push(row(name_of(prefix_of(key)), prefix_of(key)));
+                top.prefixes.push(row(name_of(prefix), prefix));
                 top.keys.push(row(key_name(key), key));
             }
         }
@@ -200,7 +207,7 @@ mod tests {
                 }
                 sampler.tick();
             }
-            let top = sampler.top();
+            let top = sampler.top(b"");
             let share = load(&top, "a/").requests / top.total.requests;
             assert!((share - 1.0 / f64::from(period)).abs() < 0.04, "{share} with a period of {period}");
             assert!((top.total.requests / 163_840.0 - 1.0).abs() < 0.08, "{:?}", top.total);
@@ -214,15 +221,30 @@ mod tests {
         for number in 0..20_000 {
             sampler.note(&client, b"a/1", false, Cost::default());
             if number == 10_000 {
-                let cost = Cost { bytes: 4_000_000, time: Duration::from_secs(1), is_conflict: true };
+                let cost = Cost { bytes: 4_000_000, time: Duration::from_secs(1), is_conflict: true, is_event: false };
                 sampler.note(&client, b"/b/1", true, cost);
             }
         }
         sampler.tick();
-        assert_eq!(load(&sampler.top(), "etcd /b/"), Load { requests: 1.0, bytes: 4e6, time_ms: 1e3, conflicts: 1.0 });
+        assert_eq!(
+            load(&sampler.top(b""), "etcd /b/"),
+            Load { requests: 1.0, bytes: 4e6, time_ms: 1e3, conflicts: 1.0 }
+        );
         (0..SECONDS).for_each(|_| sampler.tick());
-        assert_eq!(sampler.top().total, Load::default());
+        assert_eq!(sampler.top(b"").total, Load::default());
         assert_eq!(sampler.stride.load(Ordering::Relaxed), 1);
+    }
+
+    #[test]
+    fn a_prefix_shows_its_next_level_and_events_are_no_requests() {
+        let sampler = Sampler::default();
+        for (key, is_event) in [("/r/pods/a", false), ("/r/pods/b", true), ("/r/nodes/a", false), ("/s/t/u", false)] {
+            sampler.note(&Access::STORE, key.as_bytes(), true, Cost { bytes: 5, is_event, ..Cost::default() });
+        }
+        sampler.tick();
+        let top = sampler.top(b"etcd/k//r/");
+        assert_eq!((top.prefixes.len(), top.total.requests), (2, 2.0));
+        assert_eq!(load(&top, "etcd /r/pods/"), Load { requests: 1.0, bytes: 10.0, ..Load::default() });
     }
 
     #[test]

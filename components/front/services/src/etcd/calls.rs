@@ -219,8 +219,9 @@ impl Service {
         };
         let verdict = judge(&mut access, &request);
         let key = request.first_key();
+        let compared = request.compared_key();
         let (kind, bytes) = (C::LABEL.value(), message.len());
-        let report = Report { kind, access: &access, source: Source::Etcd, key: &key, bytes, is_conflict: false };
+        let report = Report { kind, access: &access, source: Source::Etcd, key: &key, bytes, conflict: None };
         let mut running = self.activity.begin(report);
         let answer = match verdict.map(|leases| (leases, self.bounds.admission.admit(message.len()))) {
             Err(refusal) => Err(refusal),
@@ -239,6 +240,9 @@ impl Service {
             },
             Ok((_, Err(busy))) => Err(Error::of_bound(busy)),
         };
+        if let Some(key) = compared.as_ref().filter(|_| answer.as_ref().is_ok_and(C::is_conflict)) {
+            running.lose_at(key);
+        }
         let answer = answer.map(|answer| finish(wire, answer));
         let total = match &answer {
             Ok((_, bytes)) => running.end(*bytes, None),
@@ -355,7 +359,7 @@ fn watch(service: Arc<Service>, caller: Caller, request: Request) -> BoxFuture<'
         let request = message.and_then(|message| wire.decode::<pb::WatchRequest>(message));
         ready(request.map_err(|status| failure.lock().take().map(|failure| failure.send(status))).ok())
     });
-    let stream = service.member.front.watch(requests.boxed(), requires_leader).judged(Box::new(access));
+    let stream = service.member.front.watch(requests.boxed(), requires_leader).judged(Box::new(access.clone()));
     // A watch has a longer patience of its own, because "no leader" ends it for good (E6).
     let stopped = service.member.dismissal(false);
     let failed = async move {
@@ -364,7 +368,7 @@ fn watch(service: Arc<Service>, caller: Caller, request: Request) -> BoxFuture<'
             error = stopped => status(&error),
         }
     };
-    respond(wire, service.outbox.serve(stream, failed.boxed(), wire, version))
+    respond(wire, service.outbox.serve(stream, failed.boxed(), wire, version, access))
 }
 
 /// The gateway waits for the first answer, so that an early error has its own status of HTTP. A client of gRPC may wait

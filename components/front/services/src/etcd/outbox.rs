@@ -14,12 +14,15 @@ use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt};
 use observe::metrics::etcd::{EtcdFailure, EtcdMetrics};
 use observe::prometheus::IntCounter;
+use proto::etcdserverpb::WatchResponse;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, mpsc};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use super::wire::{Wire, status};
+use crate::access::Access;
+use crate::activity::{Activity, Source};
 
 /// Each stream may hold answers of this size without a share, so small events pass while large ones wait. Also the size
 /// of a piece.
@@ -44,13 +47,21 @@ pub(crate) struct Outbox {
     max_bytes: usize,
     waiting: AtomicUsize,
     given_up: IntCounter,
+    activity: Arc<Activity>,
 }
 
 impl Outbox {
-    pub(crate) fn new(max_bytes: usize, metrics: &EtcdMetrics) -> Arc<Self> {
+    pub(crate) fn new(max_bytes: usize, metrics: &EtcdMetrics, activity: Arc<Activity>) -> Arc<Self> {
         let given_up = metrics.failures[EtcdFailure::Bound].clone();
         let chunks = Arc::new(Semaphore::new(max_bytes));
-        Arc::new(Self { memory: Semaphore::new(max_bytes), chunks, max_bytes, waiting: AtomicUsize::new(0), given_up })
+        Arc::new(Self {
+            memory: Semaphore::new(max_bytes),
+            chunks,
+            max_bytes,
+            waiting: AtomicUsize::new(0),
+            given_up,
+            activity,
+        })
     }
 
     /// The bytes of a stream's answers. They end with the stream's error, or with that of `failed`.
@@ -60,13 +71,14 @@ impl Outbox {
         failed: BoxFuture<'static, Status>,
         wire: Wire,
         version: Version,
+        access: Access,
     ) -> BoxStream<'static, Result<Bytes, Status>> {
         let has_chunks = version < Version::HTTP_2;
         let (pieces, body) = mpsc::channel(1);
         let outbox = Arc::clone(self);
         tokio::spawn(async move {
             let end = tokio::select! {
-                end = outbox.pump(stream, wire, has_chunks, &pieces) => end,
+                end = outbox.pump(stream, wire, has_chunks, &pieces, &access) => end,
                 end = failed => end,
                 () = pieces.closed() => return,
             };
@@ -75,16 +87,30 @@ impl Outbox {
         ReceiverStream::new(body).boxed()
     }
 
-    async fn pump(&self, mut stream: WatchStream, wire: Wire, has_chunks: bool, pieces: &Pieces) -> Status {
+    async fn pump(
+        &self,
+        mut stream: WatchStream,
+        wire: Wire,
+        has_chunks: bool,
+        pieces: &Pieces,
+        access: &Access,
+    ) -> Status {
         let mut share = Share { outbox: self, permit: None, used: 0, lacking: 0 };
         let mut grant_end = Instant::now();
+        let encode = |answer: WatchResponse| {
+            let encoded = wire.encode(&answer, true);
+            if let Some(first) = answer.events.first().and_then(|event| event.kv.as_ref()) {
+                self.activity.report_events(access, Source::Etcd, &first.key, encoded.len());
+            }
+            encoded
+        };
         loop {
             let has_grant = share.permit.is_some();
             let mut memory = |bytes: usize| share.take(bytes);
             let next = stream.next(&mut memory);
             let answers = if has_grant { timeout_at(grant_end, next).await.ok() } else { Some(next.await) };
             let mut encoded: Vec<Bytes> = match answers.transpose() {
-                Ok(answers) => answers.into_iter().flatten().map(|answer| wire.encode(&answer, true)).collect(),
+                Ok(answers) => answers.into_iter().flatten().map(encode).collect(),
                 Err(error) => return status(&error),
             };
             if wire == Wire::Grpc && encoded.len() > 1 {

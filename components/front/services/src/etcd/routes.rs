@@ -52,7 +52,7 @@ pub fn routes(
     activity: Arc<Activity>,
 ) -> (Routes, Shortcut) {
     let front = &member.front;
-    let outbox = Outbox::new(front.config().ring_bytes, front.metrics());
+    let outbox = Outbox::new(front.config().ring_bytes, front.metrics(), Arc::clone(&activity));
     let service = Arc::new(Service {
         renewals: tokio::sync::Semaphore::new(super::calls::MAX_SERVER_RENEWALS),
         lists: Pool::new(Arc::clone(&bounds.answers)),

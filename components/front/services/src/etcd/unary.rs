@@ -26,6 +26,16 @@ pub(super) trait Call: Message + Default + FromJson + 'static {
     /// Its first key, or no bytes.
     fn first_key(&self) -> Bytes;
 
+    /// The key of its first compare.
+    fn compared_key(&self) -> Option<Bytes> {
+        None
+    }
+
+    /// Whether an answer says that a compare has failed.
+    fn is_conflict(_: &Self::Answer) -> bool {
+        false
+    }
+
     /// Whether the answer may have any number of keys.
     fn is_list(&self) -> bool;
 
@@ -40,7 +50,7 @@ pub(super) trait Call: Message + Default + FromJson + 'static {
 macro_rules! calls {
     (
         |$request:ident, $check:ident, $access:ident, $budget:ident, $member:ident, $front:ident, $owners:ident, $auth:ident|
-        $($call:ident -> $answer:ty, $label:ident, $serve:expr $(, at $key:expr)? $(, needs $judge:expr)? $(, list if $is_list:expr)?;)*
+        $($call:ident -> $answer:ty, $label:ident, $serve:expr $(, at $key:expr)? $(, needs $judge:expr)? $(, list if $is_list:expr)? $(, compares $compares:expr)?;)*
     ) => {$(
         #[allow(unused_variables, reason = "each call takes the parts that it needs")]
         impl Call for pb::$call {
@@ -58,6 +68,17 @@ macro_rules! calls {
                 let keys: &[Option<&Bytes>] = &[$($key)?];
                 keys.first().copied().flatten().cloned().unwrap_or_default()
             }
+
+            $(
+                fn compared_key(&self) -> Option<Bytes> {
+                    let $request = self;
+                    $compares.first().map(|compare| compare.key.clone())
+                }
+
+                fn is_conflict(answer: &Self::Answer) -> bool {
+                    !answer.succeeded
+                }
+            )?
 
             fn is_list(&self) -> bool {
                 let $request = self;
@@ -83,7 +104,7 @@ calls! { |request, check, access, budget, member, front, owners, auth|
     RangeRequest -> pb::RangeResponse, Range, front.range(request, budget), at Some(&request.key),
         needs check.read(&request.key, &request.range_end), list if !request.range_end.is_empty();
     TxnRequest -> pb::TxnResponse, Txn, front.txn(request, budget), at first_key(request),
-        needs check.txn(request), list if Front::has_range(request);
+        needs check.txn(request), list if Front::has_range(request), compares request.compare;
     PutRequest -> pb::PutResponse, Put, front.put(request, budget), at Some(&request.key), needs check.put(request);
     DeleteRangeRequest -> pb::DeleteRangeResponse, DeleteRange, front.delete_range(request, budget),
         at Some(&request.key),

@@ -40,7 +40,7 @@ pub(super) struct Evaluator {
     pub(super) admission: Arc<Admission>,
     pub(super) answers: Arc<Answers>,
     pub(super) kind: KindCheck,
-    activity: Arc<Activity>,
+    pub(super) activity: Arc<Activity>,
     /// `None` in a store that was raw at its start.
     pub(super) transactions: Option<Transactions>,
 }
@@ -161,7 +161,8 @@ impl Evaluator {
                 let read_bytes = if is_read { result.as_ref().map_or(0, Message::encoded_len) } else { 0 };
                 let bytes = bytes.max(key.len()) + read_bytes;
                 let kind = C::KIND.value();
-                let report = Report { kind, access, source: Source::Main, key, bytes, is_conflict: false };
+                let conflict = result.as_ref().is_ok_and(C::is_conflict).then_some(&key[..]);
+                let report = Report { kind, access, source: Source::Main, key, bytes, conflict };
                 in_flight.report(&report, header.region_id, *rest, result.as_ref().err());
             }
             let response = match result {

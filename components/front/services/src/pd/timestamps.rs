@@ -79,8 +79,7 @@ impl Exchange for TimestampExchange {
         let answer =
             pin!(conversation.answer(&request, here, |mut pd, one| Box::pin(async move { pd.tso(one).await })));
         let access = &self.access;
-        let report =
-            Report { kind: "timestamps", access, source: Source::Inner, key: &[], bytes: 0, is_conflict: false };
+        let report = Report { kind: "timestamps", access, source: Source::Inner, key: &[], bytes: 0, conflict: None };
         let answer = match conversation.bridge.activity() {
             Some(activity) => activity.begin(report).follow(during(Phase::Coordinator, answer)).await,
             None => answer.await,

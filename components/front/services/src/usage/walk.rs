@@ -1,12 +1,13 @@
 //! The loops over keys: an estimate that seeks from prefix to prefix, and exact counts.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use client::admin::Borders;
 use engine::{EngineError, IterRange, StateEngine, StateIterator, StateRead, ends};
 use mvcc::record::{Kind, Record};
-use overview::activity::{name_of, prefix_of};
+use overview::activity::{name_of, prefix_below, root_bytes};
 use overview::answers::HexBytes;
 use overview::usage::{Amount, PrefixUsage, Usage};
 use types::range::copied;
@@ -14,7 +15,7 @@ use types::{ClusterKind, ColumnFamily, KeyRange, successor};
 
 use super::walker::{Pace, WalkError};
 
-/// Most prefixes in the answer of a store.
+/// Most prefixes in the answer of a store. These are the largest ones.
 const MAX_PREFIXES: usize = 1000;
 /// Most seeks of an estimate in one column family.
 const MAX_SEEKS: usize = 100_000;
@@ -24,23 +25,6 @@ const MAX_RUN: usize = 256;
 const MIN_SHARED: usize = 4;
 /// Most deleted entries that one seek of an estimate passes.
 const MAX_DEAD: u64 = 10_000_000;
-
-/// The prefix of a key one level below its first `parent` bytes. All keys that begin with the result have that result.
-fn prefix_below(parent: usize, key: &[u8]) -> Option<&[u8]> {
-    // Only the prefix of a table ends with a zero. A table has no levels.
-    if let table @ [.., 0] = prefix_of(key) {
-        return (table.len() > parent).then_some(table);
-    }
-    // The first byte ends no prefix, so the parent's last byte takes its place.
-    let from = root_bytes(key).max(parent.saturating_sub(1));
-    let end = from + prefix_of(key.get(from..)?).len();
-    (end > from).then_some(&key[..end])
-}
-
-/// The bytes in front of a key's first level: the prefixes of etcd's clients count as that level.
-fn root_bytes(key: &[u8]) -> usize {
-    [mvcc::history::PREFIX, etcd::PREFIX].into_iter().find(|root| key.starts_with(root)).map_or(0, <[u8]>::len)
-}
 
 /// A range for a long scan.
 fn scan(range: &KeyRange, family: ColumnFamily) -> IterRange {
@@ -92,12 +76,23 @@ impl<'a> Walk<'a> {
         };
         if let Some(known) = self.prefixes.get_mut(prefix) {
             *known += amount;
-        } else if self.prefixes.len() < MAX_PREFIXES {
-            self.prefixes.insert(copied(prefix), amount);
-        } else {
+            return;
+        }
+        // Before the insert: the new row is not complete yet.
+        if self.prefixes.len() >= 2 * MAX_PREFIXES {
+            self.keep_largest();
+        }
+        self.prefixes.insert(copied(prefix), amount);
+    }
+
+    fn keep_largest(&mut self) {
+        let mut rows = Vec::from_iter(std::mem::take(&mut self.prefixes));
+        rows.sort_by_key(|(_, amount)| Reverse(amount.bytes.max(amount.live_bytes + amount.old_bytes)));
+        for (_, amount) in rows.drain(rows.len().min(MAX_PREFIXES)..) {
             self.usage.other += amount;
             self.usage.truncated = true;
         }
+        self.prefixes.extend(rows);
     }
 
     /// Asks the engine for the size of each prefix, and of each range between two.
@@ -136,7 +131,7 @@ impl<'a> Walk<'a> {
             };
             let key =
                 if self.has_versions { mvcc::key::row(&stored).and_then(mvcc::key::decode) } else { Some(stored) };
-            let Some(key) = key.filter(|_| self.prefixes.len() < MAX_PREFIXES) else { break };
+            let Some(key) = key else { break };
             if let Some(prefix) = prefix_below(self.parent.len(), &key) {
                 let range = self.stored(KeyRange::prefix(prefix)).intersect(rest);
                 self.add_between(state, &KeyRange::new(rest.start.clone(), range.start.clone()), run)?;
@@ -244,7 +239,8 @@ impl<'a> Walk<'a> {
         self.add(key, amount);
     }
 
-    pub(super) fn finish(self) -> Usage {
+    pub(super) fn finish(mut self) -> Usage {
+        self.keep_largest();
         let row = |(prefix, amount): (Bytes, Amount)| PrefixUsage {
             name: name_of(&prefix),
             prefix: HexBytes(prefix),
@@ -281,8 +277,10 @@ mod tests {
 
     #[test]
     fn an_estimate_is_bounded_and_loses_no_bytes() {
-        let many = estimate((0..MAX_PREFIXES + 9).map(|number| format!("{number}/key")));
+        let large = (0..100).map(|number| format!("last/{number}"));
+        let many = estimate((0..3 * MAX_PREFIXES).map(|number| format!("{number}/key")).chain(large));
         assert_eq!((many.prefixes.len(), many.truncated), (MAX_PREFIXES, true));
+        assert!(many.prefixes.iter().any(|row| row.name == "last/"), "the largest rows stay");
         let flat = estimate((0..9 * MAX_RUN).map(|number| format!("user{number:06}")).chain(["users/1".to_owned()]));
         assert_eq!((flat.prefixes.len(), flat.truncated), (1, true));
         let hex = (0..u16::MAX).step_by(8).map(|number| format!("{number:04x}00"));
@@ -303,24 +301,5 @@ mod tests {
         let mut walk = Walk::new(ClusterKind::TXN, b"", &mut pace);
         walk.count(&*state.snapshot(), &KeyRange::all(), None).unwrap();
         assert_eq!(Usage::sum(vec![walk.finish()]).locks, 1);
-    }
-
-    #[test]
-    fn a_prefix_is_one_level_below_its_parent() {
-        for (parent, key, prefix) in [
-            ("", "a/b/c", Some("a/")),
-            ("a", "a/b/c", Some("a/")),
-            ("a/", "a/b/c", Some("a/b/")),
-            ("a/b/", "a/b/c", None),
-            ("", "", None),
-            ("", "/a/b", Some("/a/")),
-            ("", "etcd/id", None),
-            ("", "etcd/k/a", None),
-            ("", "etcd/k//a/b", Some("etcd/k//a/")),
-            ("", "\x02t\0\x02a/b\0", Some("\x02t\0")),
-            ("\x02t\0", "\x02t\0\x02a/b\0", None),
-        ] {
-            assert_eq!(prefix_below(parent.len(), key.as_bytes()), prefix.map(str::as_bytes), "{key:?}");
-        }
     }
 }

@@ -296,6 +296,10 @@ impl StateEngine for RocksStateEngine {
         }
     }
 
+    fn background_errors(&self) -> u64 {
+        property(&self.db, properties::BACKGROUND_ERRORS)
+    }
+
     fn set_low_on_space(&self, is_short: bool) {
         let was_short = std::mem::replace(&mut self.shapes.lock().is_low_on_space, is_short);
         if was_short != is_short {

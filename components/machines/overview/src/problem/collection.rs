@@ -5,18 +5,17 @@ use std::collections::BTreeSet;
 use types::StoreId;
 
 use super::{Kind, Problem, agree, capital, count, name, time};
-use crate::collection::{Barrier, SafePointsRow};
+use crate::collection::{Barrier, Owner};
 use crate::poll::Poll;
 use crate::summary::RegionSummary;
-use crate::watches::HOLD_BARRIER;
 
 /// A resolve-locks pass begins when the GC safe point is two life times old (T19). It gets one more life time, and
 /// these seconds, to end.
 const LIFE_TIMES: u64 = 3;
 const SLACK_SECONDS: u64 = 5;
 
-/// The barriers of stores have this name, with the store's id behind it, and then a number for the store's start.
-const STORE_BARRIER: &str = "raftyard-store-";
+/// A full backup or an export may hold the safe point for so long.
+const BACKUP_SECONDS: u64 = 24 * 3600;
 
 pub(super) fn find(poll: &Poll, summary: &RegionSummary, unix_ms: u64) -> Vec<Problem> {
     let versions = standstill(poll, summary, unix_ms).into_iter().chain(failing_gc(poll));
@@ -45,24 +44,33 @@ fn standstill(poll: &Poll, summary: &RegionSummary, unix_ms: u64) -> Option<Prob
     }
     let unavailable: BTreeSet<u64> =
         summary.lost.keys().chain(&summary.frozen).chain(&summary.stalled).copied().collect();
-    let causes = causes(poll, points, &unavailable, unix_ms).join(" ");
+    let holds = |barrier: &&Barrier| barrier.holds(points.txn) && barrier.expired_at >= (unix_ms / 1000) as i64;
+    // A hold that is too old has a problem of its own.
+    let is_planned = |barrier: &&Barrier| match barrier.owner() {
+        Owner::Hold(_) => true,
+        Owner::Backup => age <= BACKUP_SECONDS,
+        Owner::Store(_) | Owner::Other => false,
+    };
+    let holders = || poll.barriers.iter().filter(holds);
+    let unplanned = holders().filter(|barrier| !is_planned(barrier)).min_by_key(|barrier| barrier.safe_point);
+    // A hold moves in one step, and the safe point follows only with the next pass.
+    let is_held = holders().next().is_some() && points.gc >= points.txn || walkers().any(|walker| walker.is_held_back);
+    if is_held && unplanned.is_none() && unavailable.is_empty() {
+        return None;
+    }
+    let causes = causes(poll, unplanned, &unavailable).join(" ");
     let behind = time(points.age_seconds.unwrap_or(serving));
     let text = format!("The GC safe point is stuck: old versions of the last {behind} are kept. {causes}");
     Some(Problem::new(Kind::SafePointStill, text).of_regions(&unavailable))
 }
 
 /// At least one sentence.
-fn causes(poll: &Poll, points: SafePointsRow, unavailable: &BTreeSet<u64>, unix_ms: u64) -> Vec<String> {
-    // Our coordinator stops just below a barrier.
-    let holds = |barrier: &&Barrier| {
-        barrier.safe_point.saturating_sub(1) <= points.txn && barrier.expired_at >= (unix_ms / 1000) as i64
-    };
-    let oldest = poll.barriers.iter().filter(holds).min_by_key(|barrier| barrier.safe_point);
-    let mut causes = Vec::from_iter(oldest.map(held_by));
+fn causes(poll: &Poll, barrier: Option<&Barrier>, unavailable: &BTreeSet<u64>) -> Vec<String> {
+    let mut causes = Vec::from_iter(barrier.map(held_by));
     if !unavailable.is_empty() {
         let regions = capital(&name("region", unavailable));
         let is = agree(unavailable, "is", "are");
-        causes.push(format!("{regions} {is} unavailable, and the collection needs all regions."));
+        causes.push(format!("{regions} {is} unavailable, and the collection needs all regions: mend that first."));
     }
     if causes.is_empty() {
         let mut errors =
@@ -83,17 +91,17 @@ fn causes(poll: &Poll, points: SafePointsRow, unavailable: &BTreeSet<u64>, unix_
     causes
 }
 
-fn held_by(Barrier { name, safe_point, .. }: &Barrier) -> String {
-    if let Some(hold) = name.strip_prefix(HOLD_BARRIER) {
-        return format!("The hold {hold:?} keeps them for a watcher or a log backup: `raftyard ctl hold` shows it.");
-    }
-    match name.strip_prefix(STORE_BARRIER).and_then(|rest| rest.split('-').next()) {
-        Some(store) => {
+fn held_by(barrier: &Barrier) -> String {
+    let Barrier { name, safe_point, .. } = barrier;
+    match barrier.owner() {
+        Owner::Backup => "A backup or an export has run for so long: let it end, or stop it if it hangs.".to_owned(),
+        Owner::Store(store) => {
             format!("A transaction with the timestamp {safe_point} still uses store {store}: end its client.")
         }
-        None => {
-            format!("The barrier {name:?} holds it at {safe_point}: end the program that has set it, or remove it.")
-        }
+        Owner::Hold(_) | Owner::Other => format!(
+            "The barrier {name:?} holds it at {safe_point}: let the program that has set it go on. Remove the barrier \
+             only if that program needs these versions no more."
+        ),
     }
 }
 
@@ -141,7 +149,7 @@ fn stale_locks(poll: &Poll) -> Option<Problem> {
     let text = || {
         format!(
             "The GC safe point has passed {} in {}: a program has advanced it, and has not resolved the locks first. Such a \
-             transaction can lose a part of its writes. `raftyard ctl locks` lists the keys.",
+             transaction can lose a part of its writes. Stop that program, and check the keys that `raftyard ctl locks` lists.",
             count(locks, "lock"),
             name("region", &regions)
         )

@@ -27,7 +27,10 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
 /// Why the coordinator does not answer, as far as a server tells it.
 fn outage(poll: &Poll, error: &str) -> Problem {
     if poll.is_denied {
-        return Problem::new(Kind::NotChecked, format!("The caller may not examine the cluster: {error}."));
+        return Problem::new(
+            Kind::NotChecked,
+            format!("The caller may not examine the cluster: {error}. It needs the role raftyard:monitor."),
+        );
     }
     let hosting = &poll.hosting;
     if hosting.mode == Mode::Empty {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use types::StoreId;
 use types::range::HexKey;
 
-use super::{Kind, Problem, agree, capital, last_resort, name};
+use super::{Kind, Problem, RESTORE_QUORUM, agree, capital, last_resort, name};
 use crate::answers::Region;
 use crate::condition::RegionCondition;
 use crate::owners::{self, Claim};
@@ -51,8 +51,12 @@ fn without_quorum(poll: &Poll, summary: &RegionSummary) -> Vec<Problem> {
             Loss::NoLeader => ("the members elect no leader".to_owned(), BTreeSet::new()),
         };
         let have = agree(&regions, "has", "have");
-        let rest =
-            || format!("{have} no quorum: {why}. The keys can be neither read nor written.{}", last_resort(poll));
+        let rest = || {
+            format!(
+                "{have} no quorum: {why}. The keys can be neither read nor written. {RESTORE_QUORUM}{}",
+                last_resort(poll)
+            )
+        };
         Some(of_regions(Kind::NoQuorum, &regions, rest)?.of_stores(&stores))
     };
     lost.into_iter().filter_map(problem).collect()

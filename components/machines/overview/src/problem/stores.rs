@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use types::StoreId;
 
-use super::{Kind, NAMED, Problem, count, name, recover};
+use super::{Kind, NAMED, Problem, RESTORE_QUORUM, count, name, recover};
 use crate::answers::{BlobGarbage, Store};
 use crate::poll::{PendingFinding, Poll};
 
@@ -78,6 +78,14 @@ fn of_store(poll: &Poll, store: &Store, unix_ms: u64) -> Vec<Problem> {
         add(Kind::StoreSlow, text);
     }
     let Some(now) = now else { return problems };
+    // The coordinator moves leaders only from a store that is slower still.
+    let advice = if poll.balance.store(id).is_some_and(|store| store.is_evicted) || poll.stores.len() < 2 {
+        "Look at its disk.".to_owned()
+    } else {
+        format!(
+            "Look at its disk. If the other stores are well, `raftyard ctl store evict {id}` moves its leaders to them."
+        )
+    };
     match &now.vitals {
         Some(vitals) if poll.lasting.contains(&PendingFinding::Hang(id)) => {
             let seconds = vitals.hangs_ms / 1000;
@@ -89,10 +97,16 @@ fn of_store(poll: &Poll, store: &Store, unix_ms: u64) -> Vec<Problem> {
         _ if is_slow => {}
         Some(vitals) if vitals.log_write_ms >= SLOW_WRITE_MS => {
             let ms = vitals.log_write_ms;
-            add(Kind::StoreSlow, format!("The disk of store {id} is slow: a write of its log takes {ms} ms or more."));
+            add(
+                Kind::StoreSlow,
+                format!("The disk of store {id} is slow: a write of its log takes {ms} ms or more. {advice}"),
+            );
         }
         None if status.slow_score >= SLOW_SCORE => {
-            add(Kind::StoreSlow, format!("The disk of store {id} is slow: its slow score is {}.", status.slow_score));
+            add(
+                Kind::StoreSlow,
+                format!("The disk of store {id} is slow: its slow score is {}. {advice}", status.slow_score),
+            );
         }
         Some(_) | None => {}
     }
@@ -137,7 +151,8 @@ fn of_store(poll: &Poll, store: &Store, unix_ms: u64) -> Vec<Problem> {
         && more > 0
         && (!poll.probes.silent.is_empty() || poll.probes.leaderless().values().any(|stores| *stores > 1))
     {
-        let text = format!("Store {id} knows no leader of {} regions.", now.regions_without_leader_count);
+        let text =
+            format!("Store {id} knows no leader of {} regions. {RESTORE_QUORUM}", now.regions_without_leader_count);
         problems.push(Problem::of_store(Kind::NoQuorum, id, text));
     }
     problems
@@ -153,7 +168,7 @@ fn stuck_garbage(store: StoreId, garbage: &BlobGarbage) -> Option<String> {
             "the disk has no space for the collection. Enlarge the disk, or move regions away"
         }
         Some(BlobGarbage::PINNED) => {
-            "a long read keeps the old files. End the scan or the backup, or restart the store"
+            "a long read keeps the old files. Let the scan or the backup end. A restart of the store ends it at once"
         }
         _ => "its compactions are too slow. Look at its disk, or raise `state-engine.background-jobs`",
     };

@@ -85,7 +85,12 @@ fn silence(poll: &mut Poll, stores: &[u64]) {
 }
 
 fn texts(poll: &Poll) -> Vec<String> {
-    find(poll).into_iter().map(|problem| problem.text).collect()
+    find(poll).iter().map(|problem| own_text(problem).to_owned()).collect()
+}
+
+/// Without the remedy of its kind.
+fn own_text(problem: &Problem) -> &str {
+    problem.text.strip_suffix(problem.kind.remedy().unwrap_or_default()).unwrap().trim_end()
 }
 
 #[test]
@@ -113,10 +118,11 @@ fn regions_without_a_quorum_come_first() {
     let kinds: Vec<Kind> = problems.iter().map(|problem| problem.kind).collect();
     assert_eq!(kinds, [Kind::NoQuorum, Kind::StoreSilent, Kind::StoreSilent, Kind::ReplicasMissing]);
     let expected = "Regions 7 and 9 have no quorum: stores 2 and 3 do not answer. The keys can be neither read nor written. \
+        Start the stores that are down, or repair the network. \
         If the stores are lost for good, `raftyard ctl recover --failed 2,3` shows the way back.";
     assert_eq!(problems[0].text, expected);
     assert_eq!((&problems[0].region_ids[..], &problems[0].store_ids[..]), (&[7, 9][..], &[2, 3][..]));
-    assert_eq!(problems[1].text, "Store 2 (store-2:1) does not answer: refused.");
+    assert_eq!(problems[1].text, "Store 2 (store-2:1) does not answer: refused. Start it, or repair its network.");
 }
 
 #[test]
@@ -465,9 +471,11 @@ fn disks_that_are_slow_or_hang_are_named() {
     vitals(&mut poll, 1).log_write_ms = 280;
     // The score falls slowly. A store that tells its recent writes knows better.
     poll.stores[2].status.slow_score = 100;
-    assert_eq!(texts(&poll), ["The disk of store 1 is slow: a write of its log takes 280 ms or more."]);
+    let slow = "The disk of store 1 is slow: a write of its log takes 280 ms or more. Look at its disk. If the other stores are \
+        well, `raftyard ctl store evict 1` moves its leaders to them.";
+    assert_eq!(texts(&poll), [slow]);
     poll.probes.answers.insert(StoreId(3), StoreNow::default());
-    assert_eq!(texts(&poll)[1], "The disk of store 3 is slow: its slow score is 100.");
+    assert!(texts(&poll)[1].starts_with("The disk of store 3 is slow: its slow score is 100. "));
     let mut poll = proven();
     vitals(&mut poll, 2).hangs_ms = 9000;
     vitals(&mut poll, 1).silence_ms.insert(2, 9000);
@@ -658,7 +666,7 @@ fn a_safe_point_stands_still_only_after_stores_had_time_to_move_it() {
 #[test]
 fn gc_passes_that_fail_are_a_problem_while_the_safe_point_moves() {
     let found = find(&collecting(|store, now| now.last_gc_error = (store == 2).then(|| "damage".to_owned())));
-    let found: Vec<_> = found.iter().map(|problem| (problem.kind, &problem.text[..])).collect();
+    let found: Vec<_> = found.iter().map(|problem| (problem.kind, own_text(problem))).collect();
     assert_eq!(found, [(Kind::SweepsFail, "Store 2 cannot delete old versions: damage.")]);
 }
 
@@ -684,14 +692,14 @@ fn prefixes_of_leases_must_not_differ() {
 #[test]
 fn a_stuck_etcd_port_is_a_problem() {
     let found = find(&collecting(|store, now| now.etcd_trouble = (store == 2).then(|| "no answer".to_owned())));
-    let found: Vec<_> = found.iter().map(|problem| (problem.kind, &problem.text[..])).collect();
+    let found: Vec<_> = found.iter().map(|problem| (problem.kind, own_text(problem))).collect();
     assert_eq!(found, [(Kind::EtcdStuck, "The etcd port of store 2 is stuck: no answer.")]);
 }
 
 #[test]
 fn a_reaper_that_is_behind_is_a_problem() {
     let found = find(&collecting(|store, now| now.lease_trouble = (store == 2).then(|| "no answer".to_owned())));
-    let found: Vec<_> = found.iter().map(|problem| (problem.kind, &problem.text[..])).collect();
+    let found: Vec<_> = found.iter().map(|problem| (problem.kind, own_text(problem))).collect();
     assert_eq!(found, [(Kind::KeyLeasesStay, "Store 2 is behind with the expiry of key leases: no answer.")]);
 }
 
@@ -717,6 +725,21 @@ fn a_safe_point_that_stands_still_names_the_cause() {
     assert!(text(&frozen).contains("Region 9 is unavailable"), "{}", text(&frozen));
     let mixed = collecting(|store, now| (now.age_seconds, now.walks) = (Some(3600), store != 2));
     assert!(text(&mixed).contains("gc.walks is off at store 2"), "{}", text(&mixed));
+}
+
+#[test]
+fn a_hold_or_a_backup_within_its_time_is_no_problem() {
+    let barrier = |name: &str| Barrier { name: name.to_owned(), safe_point: 51, expired_at: i64::MAX };
+    let is_stuck = |seconds, is_held_back, names: &[&str]| {
+        let old = collecting(|_, now| {
+            (now.age_seconds, now.serving_seconds, now.is_held_back) = (Some(seconds), seconds, is_held_back);
+        });
+        kinds(&Poll { barriers: names.iter().copied().map(barrier).collect(), ..old }).contains(&Kind::SafePointStill)
+    };
+    let (hold, backup) = ("raftyard-hold-backup-once/7", "raftyard-backup-51");
+    assert!(!is_stuck(200_000, false, &[hold]) && !is_stuck(3600, true, &[backup]));
+    assert!(!is_stuck(3600, true, &[]), "the hold has just moved");
+    assert!(is_stuck(200_000, true, &[backup]) && is_stuck(3600, true, &[hold, "forgotten"]));
 }
 
 #[test]
@@ -1037,7 +1060,7 @@ fn a_watch_that_stands_still_for_long_is_a_problem() {
         let stalled = vec![StalledWatch { seconds, reason: "key 61 is locked".to_owned() }];
         poll.probes.answers.get_mut(&StoreId(2)).unwrap().watches =
             Some(Watches { streams: 3, stalled, lag_seconds: 0 });
-        Vec::from_iter(find(&poll).into_iter().map(|problem| problem.text))
+        texts(&poll)
     };
     assert!(stalled_for(9).is_empty());
     assert_eq!(stalled_for(40), ["A watch at store 2 has been stuck for 40 seconds: key 61 is locked."]);

@@ -65,8 +65,8 @@ fn of_hold(poll: &Poll, HoldRow { name, age_seconds, left_seconds, .. }: &HoldRo
         _ => (format!("The hold {name:?} is {age} old: its watcher has fallen behind or stopped"), "the watcher"),
     };
     let text = format!(
-        "{state}. Old versions fill the disks until the hold expires in {left}. Start {program} again, or end the hold with \
-         `raftyard ctl hold remove NAME`."
+        "{state}. Old versions fill the disks until the hold expires in {left}. Start {program} again. Only to give it up, \
+         run `raftyard ctl hold remove NAME`: it cannot go on after that."
     );
     Some(Problem::new(kind, text))
 }

@@ -12,8 +12,9 @@ use overview::activity::MAX_ROWS;
 use serde::Deserialize;
 use serde_json::json;
 use services::activity::Activity;
+use types::range::HexKey;
 
-use crate::http::error::{Answer, HttpError, refuse};
+use crate::http::error::{Answer, HttpError, from_hex, refuse};
 
 /// The most slow requests in an answer for the cluster.
 const MAX_SLOW: usize = 256;
@@ -25,6 +26,8 @@ type Own = Option<Extension<Arc<Activity>>>;
 #[serde(default)]
 pub(super) struct Scope {
     cluster: bool,
+    /// In hex; only for `/top`.
+    prefix: String,
 }
 
 /// Lets the paths of the page answer for this store. The current runtime ends the sampler's seconds from now on.
@@ -45,7 +48,7 @@ pub(super) async fn slow(
     own: Own,
     scope: Result<Query<Scope>, QueryRejection>,
 ) -> Answer {
-    let Query(Scope { cluster }) = scope?;
+    let Query(Scope { cluster, .. }) = scope?;
     let slow = if cluster { gather(&watch, "/slow").await?.slow(MAX_SLOW) } else { serving(own)?.slow() };
     Ok(Json(json!(slow)))
 }
@@ -55,14 +58,15 @@ pub(super) async fn top(
     own: Own,
     scope: Result<Query<Scope>, QueryRejection>,
 ) -> Answer {
-    let Query(Scope { cluster }) = scope?;
+    let Query(Scope { cluster, prefix }) = scope?;
+    let prefix = from_hex(&prefix)?;
     if cluster {
-        let top = gather(&watch, "/top").await?.top(MAX_ROWS);
+        let top = gather(&watch, &format!("/top?prefix={}", HexKey(&prefix))).await?.top(MAX_ROWS);
         return Ok(Json(json!(top)));
     }
     let activity = serving(own)?;
     // The sums take milliseconds, which no request should wait for.
-    let top = tokio::task::spawn_blocking(move || json!(activity.sampler().top())).await;
+    let top = tokio::task::spawn_blocking(move || json!(activity.sampler().top(&prefix))).await;
     top.map(Json).map_err(|error| refuse(StatusCode::SERVICE_UNAVAILABLE, error))
 }
 

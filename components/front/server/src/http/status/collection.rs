@@ -94,6 +94,7 @@ impl CollectionStatus {
             serving_seconds: seen.since.map_or(0, |since| self.store.now().since(since).as_secs()),
             life_time_seconds: config.life_time.as_secs(),
             walks: config.walks,
+            is_held_back: tasks.is_held_back(),
             last_error: status.trouble,
             last_gc_error: tasks.last_gc_error(),
             stale_locks: seen.stale_locks.clone(),

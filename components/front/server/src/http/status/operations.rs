@@ -74,15 +74,15 @@ impl StoreOperations {
     /// a timeout.
     async fn gc(&self, range: &KeyRange) -> Result<(), String> {
         let Some((_, tasks)) = self.transactions.as_ref().and_then(Transactions::tasks) else { return Ok(()) };
-        tasks.renew_safe_points().await;
-        let mut outcome = Ok(());
+        let advanced = tasks.advance_safe_points().await;
+        let mut outcome = advanced.map_err(|error| format!("the safe point does not advance: {error}"));
         for region in self.store.regions().into_iter().map(|view| view.descriptor) {
             let part = region.range.intersect(range);
             if region.is_system() || part.is_empty() {
                 continue;
             }
             tasks
-                .gc(&part)
+                .gc_up_to_safe_point(&part)
                 .await
                 .map_err(|error| format!("the GC pass of region {} has failed: {error}", region.id))?;
             // Before the compaction, which frees only the space of the deletes that this replica has applied.
@@ -177,13 +177,14 @@ async fn compact(State(store): Store, range: Result<Query<Range>, QueryRejection
     if let Some(reason) = &gc_error {
         warn!(store.logger, "the compaction keeps some old versions"; "reason" => reason);
     }
+    let handle = store.store.clone();
     let compacting = tokio::task::spawn_blocking(move || {
         // It goes on when the caller has stopped waiting, and keeps others out until its end.
         let _permit = permit;
-        state.compact(&range);
-        state.statistics().disk_bytes
+        handle.compact(&range).map(|()| state.statistics().disk_bytes)
     });
     let after = compacting.await.map_err(|error| refuse(StatusCode::INTERNAL_SERVER_ERROR, error))?;
+    let after = after.map_err(|cause| refuse(StatusCode::INSUFFICIENT_STORAGE, cause))?;
     info!(store.logger, "compaction ended"; "disk_bytes_before" => before, "disk_bytes_after" => after);
     Ok(Json(json!(Compaction {
         disk_bytes_before: before,

@@ -19,6 +19,7 @@ use types::{ClusterId, KeyRange};
 
 use super::messages::{BATCH_BYTES, response_of, status_of};
 use crate::access::Access;
+use crate::activity::Source;
 use crate::kv::evaluate::Evaluator;
 use crate::kv::limits::outgoing::Reservations;
 use crate::kv::streams::Place;
@@ -152,6 +153,9 @@ impl WatchStream {
             let reservation = self.evaluator.answers.reserve();
             reservation.take(bytes).map_err(|error| Status::resource_exhausted(error.to_string()))?;
             self.reservations.add(Some(reservation));
+        }
+        if let Some(first) = response.changes.first() {
+            self.evaluator.activity.report_events(&self.access, Source::Main, &first.key, bytes);
         }
         self.evaluator.metrics.watched_changes.inc_by(response.changes.len() as u64);
         Ok(response)

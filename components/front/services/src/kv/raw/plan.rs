@@ -32,6 +32,11 @@ pub(crate) trait RawRequest: RawMessage {
         0
     }
 
+    /// Whether an answer says that a compare has failed.
+    fn is_conflict(_: &Self::Response) -> bool {
+        false
+    }
+
     /// The request to the region.
     ///
     /// # Errors

@@ -115,6 +115,10 @@ impl RawRequest for RawCasRequest {
         self.key.len() + self.value.len() + self.previous_value.len()
     }
 
+    fn is_conflict(response: &RawCasResponse) -> bool {
+        !response.succeed
+    }
+
     fn plan(self, _: &Target<'_>) -> Result<Plan<RawCasResponse>, RequestError> {
         let expected = (!self.previous_not_exist).then_some(self.previous_value);
         let value = (!self.delete).then_some(self.value);

@@ -134,8 +134,9 @@ impl Evaluator {
             if let Some((kind, key)) = &subject {
                 let key = key.as_deref().unwrap_or_default();
                 let bytes = bytes.max(key.len()) + outcome.as_ref().map_or(0, Answer::read_bytes);
-                let is_conflict = outcome.as_ref().is_ok_and(Answer::is_conflict);
-                let report = Report { kind, access: &access, source, key, bytes, is_conflict };
+                let conflict = outcome.as_ref().ok().and_then(Answer::conflict);
+                let conflict = conflict.map(|at| if at.is_empty() { key } else { at });
+                let report = Report { kind, access: &access, source, key, bytes, conflict };
                 let rest = if has_inner { Phase::Store } else { Phase::Other };
                 in_flight.report(&report, header.region_id, rest, outcome.as_ref().err());
             }

@@ -1,0 +1,37 @@
+//! Compactions on request.
+
+use types::KeyRange;
+
+use super::StoreHandle;
+
+impl StoreHandle {
+    /// Compacts a range of stored keys. Blocks until the end.
+    ///
+    /// # Errors
+    /// A sentence that says why the compaction has not begun, or has failed.
+    pub fn compact(&self, range: &KeyRange) -> Result<(), String> {
+        let state = &self.engines().state;
+        if self.soundness().damage.is_some() {
+            return Err("a damaged store compacts nothing: see `raftyard ctl health`".to_owned());
+        }
+        let bytes = state.approximate_bytes(range).map_err(|error| error.to_string())?;
+        if !self.parts.disk.fits_compaction(bytes) {
+            let refusal = "a compaction writes before it frees space, and the disk is too full for that: remove other \
+                           programs' files, enlarge the disk, or compact a smaller range";
+            return Err(refusal.to_owned());
+        }
+        let errors = state.background_errors();
+        state.compact(range);
+        if state.background_errors() > errors {
+            return Err("the compaction has failed: read the store's log, and check the space on its disk".to_owned());
+        }
+        Ok(())
+    }
+
+    /// A number that changes when a key is deleted in one of the regions of a range.
+    pub fn deletes_near(&self, range: &KeyRange) -> u64 {
+        let near = self.regions().into_iter().filter(|view| view.descriptor.range.overlaps(range));
+        let counters = near.filter_map(|view| self.parts.regions.flows().get(view.descriptor.id));
+        counters.map(|counters| counters.deleted_keys.get()).sum()
+    }
+}
