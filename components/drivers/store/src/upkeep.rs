@@ -81,7 +81,11 @@ impl Upkeep {
         metrics.flush_lag_bytes.set(if rounds > 0 { log_bytes as i64 } else { 0 });
         metrics.flush_lag.set(age.unwrap_or_default().as_secs_f64());
         let max_age = self.env.config.max_unflushed_age;
-        let max_age = if self.disk.status().is_full { max_age.min(MAX_AGE_ON_FULL_DISK) } else { max_age };
+        let (max_age, max_bytes) = match self.disk.status().is_full {
+            // A flush needs space before it frees the log, so it must come while that space is there (D18).
+            true => (max_age.min(MAX_AGE_ON_FULL_DISK), max_bytes.min(self.env.deletes.max_request_bytes() / 2)),
+            false => (max_age, max_bytes),
+        };
         rounds > 0 && (log_bytes > max_bytes || age.is_some_and(|age| age > max_age))
     }
 

@@ -56,6 +56,15 @@ fn disks_that_fill_up() {
     assert!(refused.is_some(), "no disk has become full");
 }
 
+/// A store that learns late that its disk is spent has no space left for a recovery's writes and a flush.
+#[test]
+fn a_spent_disk_has_space_for_a_recovery() {
+    let settings = Settings { api: Api::Txn, stores: 7, ..Settings::new(1_798_980_578, Profile::Disaster) };
+    let settings = Settings { feature: Some(Feature::Leases), coordinator: WayIn::Single, ..settings };
+    let report = run(&Settings { steps: 50_000, regions: 20, ..settings });
+    assert!(report.unwrap_or_else(|failure| panic!("{}", failure.what)).full_disks > 0);
+}
+
 /// The real agent notices a slow disk, and the store loses leaders for it.
 #[test]
 fn disks_that_are_slow() {

@@ -183,6 +183,7 @@ impl DiskWatch {
             self.allowance.store(u64::MAX, Ordering::Release);
             self.free.store(u64::MAX, Ordering::Release);
             self.env.deletes.set_headroom(u64::MAX);
+            self.env.deletes.set_max_request_bytes(u64::MAX);
             return self.enter(DiskUsage::Ample, last.status, 0);
         };
         // A compaction that has begun cannot be held back, so new data must leave its space free.
@@ -194,7 +195,11 @@ impl DiskWatch {
         // A running store cannot use the bytes for its next start, so they count like data.
         let free = available.saturating_add(reserved).saturating_sub(for_start);
         let usage = self.found().next(free, kept_back);
-        self.env.deletes.set_headroom(reserve.headroom(DiskSpace { capacity, available }));
+        let headroom = reserve.headroom(DiskSpace { capacity, available });
+        let until_spent = reserve.for_entries(capacity, free, 0);
+        self.env.deletes.set_headroom(headroom);
+        // The other half of the headroom is for the memtables, and for the writes that always pass.
+        self.env.deletes.set_max_request_bytes(until_spent.saturating_add(headroom / 2) / BYTES_PER_BYTE_LOGGED);
         // Not only when it is spent: flushes and compactions write the tombstones again, long after the log has them.
         if usage != DiskUsage::Ample {
             self.env.deletes.note_full_disk(self.env.clock.now());
@@ -208,8 +213,9 @@ impl DiskWatch {
         };
         let allowance = if is_full {
             self.for_entries.fetch_min(last.for_entries, Ordering::AcqRel);
-            // A full disk is checked as often as it takes to see that it gets fuller.
-            reserve.of(capacity) / 16
+            // A full disk is checked as often as it takes to see that it gets fuller, and at once when it is spent: the
+            // space behind that border is for the memtables, and for the writes that always pass.
+            (reserve.of(capacity) / 16).min(if usage == DiskUsage::Full { until_spent } else { u64::MAX })
         } else {
             // The next check comes before this space is used up, so that it does not slow a follower that keeps up.
             self.for_entries.store(last.for_entries, Ordering::Release);

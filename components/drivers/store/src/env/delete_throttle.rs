@@ -6,8 +6,9 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use layer::{Mutation, WriteBatch};
 use parking_lot::Mutex;
-use types::{Instant, planted};
+use types::{Growth, Instant, planted};
 
 /// The deletes of one period take about one in so many bytes of the headroom.
 const SHARE_OF_HEADROOM: u64 = 16;
@@ -19,6 +20,7 @@ const HOLD: Duration = Duration::from_secs(5);
 /// All regions of a store share one throttle.
 pub(crate) struct DeleteThrottle {
     max_bytes: AtomicU64,
+    max_request_bytes: AtomicU64,
     state: Mutex<State>,
 }
 
@@ -31,12 +33,33 @@ struct State {
 
 impl DeleteThrottle {
     pub(crate) fn new() -> Self {
-        Self { max_bytes: AtomicU64::new(u64::MAX), state: Mutex::default() }
+        Self {
+            max_bytes: AtomicU64::new(u64::MAX),
+            max_request_bytes: AtomicU64::new(u64::MAX),
+            state: Mutex::default(),
+        }
     }
 
     /// Takes a new result of [`engine::Reserve::headroom`].
     pub(crate) fn set_headroom(&self, bytes: u64) {
         self.max_bytes.store((bytes / SHARE_OF_HEADROOM).max(1), Ordering::Relaxed);
+    }
+
+    /// Takes the bytes that one delete of a transaction may have.
+    pub(crate) fn set_max_request_bytes(&self, bytes: u64) {
+        self.max_request_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    /// The bytes that both engines can still take, beside the writes that always pass.
+    pub(crate) fn max_request_bytes(&self) -> u64 {
+        self.max_request_bytes.load(Ordering::Relaxed)
+    }
+
+    /// The mark that a batch keeps. A delete that could take the disk's last bytes counts like a put (T8).
+    pub(crate) fn growth_of(&self, batch: &WriteBatch) -> Growth {
+        let bytes = || batch.mutations.iter().map(Mutation::bytes).sum::<usize>() as u64;
+        let is_too_large = batch.growth == Growth::Frees && bytes() > self.max_request_bytes();
+        if is_too_large { Growth::Grows } else { batch.growth }
     }
 
     /// The disk of this store is full, or that of a store with which it shares a region.

@@ -388,7 +388,7 @@ impl Holding {
             self.tell_layer(true);
             return self.go_on(layers, is_last);
         }
-        let growth = batch.growth;
+        let growth = layers.env.deletes.growth_of(&batch);
         let command = build::batch(batch.mutations.into_iter().map(operation).collect());
         let keys = match checked.and_then(|()| Ok(apply::check_command(&command)?)) {
             Ok(keys) => keys,
