@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::ValueEnum;
 use client::admin::{AdminClient, Gathered, Watch};
 use overview::activity::{Missing, Slow, SlowRequest, Top, TopRow};
+use rights::Holding;
 use runtime::clock::{SystemWallClock, WallClock};
 use serde_json::json;
 use types::range::HexKey;
@@ -51,8 +52,12 @@ pub async fn top(
         Grouping::Key => ("key", &top.keys),
     };
     if !gathered.answers.is_empty() {
-        let answer = json!({ "period_ms": top.period_ms, "total": top.total, "rows": rows, "missing": top.missing });
-        output.show(&answer, || top_table(&top, column, rows, output.keys) + &missing(&top.missing))?;
+        let holdings = if matches!(by, Grouping::Client) { &top.holdings[..] } else { &[] };
+        let answer = json!({
+            "period_ms": top.period_ms, "total": top.total, "rows": rows, "holdings": holdings, "missing": top.missing,
+        });
+        output
+            .show(&answer, || top_table(&top, column, rows, output.keys) + &held(holdings) + &missing(&top.missing))?;
     }
     Ok(gathered.check()?)
 }
@@ -70,6 +75,16 @@ async fn gather(cluster: &AdminClient, path: &str) -> Result<Gathered, CtlError>
         crate::hints::tell("no store is known: see `raftyard ctl health`");
     }
     Ok(gathered)
+}
+
+fn held(holdings: &[Holding]) -> String {
+    let row = |Holding { user, what, held, share }: &Holding| {
+        [right("held", held), right("may hold", share), left("what", what), left("user", user)]
+    };
+    if holdings.is_empty() {
+        return String::new();
+    }
+    format!("\n\nat the server where the user holds most:\n\n{}", table(holdings.iter().map(row), ""))
 }
 
 fn missing(stores: &[Missing]) -> String {

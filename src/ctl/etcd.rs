@@ -1,4 +1,4 @@
-//! `raftyard ctl etcd`: the keys of the etcd port.
+//! `raftyard ctl etcd`: the keys and leases of the etcd port.
 
 use client::admin::AdminClient;
 use serde_json::json;
@@ -18,8 +18,31 @@ pub async fn run(
     admin: &AdminClient,
     kind: ClusterKind,
     output: Output,
-    EtcdCommand::Reset: &EtcdCommand,
+    command: &EtcdCommand,
 ) -> Result<(), CtlError> {
+    match command {
+        EtcdCommand::Reset => reset(args, admin, kind, output).await,
+        EtcdCommand::Revoke { user } => revoke(args, kind, output, user).await,
+    }
+}
+
+async fn revoke(args: &CtlArgs, kind: ClusterKind, output: Output, user: &str) -> Result<(), CtlError> {
+    let count = match kind {
+        ClusterKind::TXN => {
+            confirm(args.yes, &format!("This ends all etcd leases of the user {user:?}, and deletes their keys."))?;
+            let pd = connect(args, args.timeout()).await?;
+            let cluster = pd.cluster_id();
+            let client = client::layer::transactions(pd).with_timeout(args.timeout());
+            finish(Some(&client), etcd::revoke_all(&client, cluster, user).await.map_err(CtlError::from)).await?
+        }
+        // A question to the stores would decide the kind (T21).
+        ClusterKind::Open => 0,
+        other => return Err(CtlError::NoTransactions(other)),
+    };
+    output.show(&json!({ "revoked": count }), || format!("leases revoked: {count}"))
+}
+
+async fn reset(args: &CtlArgs, admin: &AdminClient, kind: ClusterKind, output: Output) -> Result<(), CtlError> {
     let is_on = kind == ClusterKind::TXN && etcd_port::is_on(admin).await?;
     let is_reset = match kind {
         ClusterKind::TXN => {

@@ -74,7 +74,7 @@ pub enum CtlCommand {
         #[command(subcommand)]
         command: Option<HoldCommand>,
     },
-    /// Prepare the keys of the etcd port after a restore.
+    /// Revoke a user's leases of the etcd port, or prepare its keys after a restore.
     Etcd {
         #[command(subcommand)]
         command: EtcdCommand,
@@ -232,6 +232,11 @@ pub enum EtcdCommand {
     /// Run this after a restore into the same cluster, while no server runs with --etcd-addr. The next start with
     /// --etcd-addr then ends all leases, and compacts the history.
     Reset,
+    /// Revoke all leases that a user has granted, and delete their keys. They outlive a deleted user.
+    Revoke {
+        #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+        user: String,
+    },
 }
 
 /// `raftyard ctl locks`.

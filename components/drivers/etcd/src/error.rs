@@ -59,6 +59,9 @@ pub enum Error {
     /// The request is wrong in a way for which etcd has no text.
     #[error("raftyard: {0}")]
     Invalid(String),
+    /// The user has its share of a bound (J19), or a prefix has used its quota (J21). Other users are served.
+    #[error("raftyard: {0}")]
+    Exhausted(String),
     /// etcd would serve the request.
     #[error("raftyard: {0}")]
     Unserved(String),
@@ -73,7 +76,7 @@ impl Error {
             Self::TooManyOperations | Self::DuplicateKey | Self::InvalidSort | Self::TooLarge | Self::Invalid(_) => 3,
             Self::LeaseNotFound => 5,
             Self::PermissionDenied => 7,
-            Self::NoSpace | Self::TooManyRequests => 8,
+            Self::NoSpace | Self::TooManyRequests | Self::Exhausted(_) => 8,
             Self::LeaseExists => 9,
             Self::Compacted | Self::FutureRevision | Self::LeaseTooLong => 11,
             Self::Unserved(_) => 12,

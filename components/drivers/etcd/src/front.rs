@@ -1,9 +1,11 @@
 //! The etcd gateway, called a front: one method for each call of etcd's API.
 
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::channel::oneshot;
 use futures::future::{join, try_join};
 use futures::stream::BoxStream;
@@ -19,7 +21,7 @@ use proto::etcdserverpb::{
     LeaseRevokeResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, Member, PutRequest, PutResponse,
     RangeRequest, RangeResponse, ResponseHeader, TxnRequest, TxnResponse, WatchRequest,
 };
-use rights::Rights;
+use rights::{Rights, Shares};
 use slog::{Logger, info};
 use txn::{Client, Reaper};
 use types::StoreId;
@@ -48,6 +50,7 @@ pub struct Front {
     pub(crate) context: Arc<Context>,
     hub: Arc<Hub>,
     start: Arc<Startup>,
+    user: Option<Arc<str>>,
     _running: Arc<Running>,
 }
 
@@ -106,7 +109,29 @@ impl Front {
             unless(ended, adoption).await;
         });
         let hub = Hub::new(Arc::clone(&context));
-        Self { _running: Arc::new(Running { hub: Arc::clone(&hub), _adoption: running }), hub, context, start }
+        Self {
+            _running: Arc::new(Running { hub: Arc::clone(&hub), _adoption: running }),
+            hub,
+            context,
+            start,
+            user: None,
+        }
+    }
+
+    /// The same front. The watches of its locks and elections count in the share of a user (J19).
+    #[must_use]
+    pub fn for_user(&self, rights: &Rights) -> Self {
+        Self { user: rights.limited_user().cloned(), ..self.clone() }
+    }
+
+    /// Who holds the watches.
+    pub fn watchers(&self) -> &Shares {
+        &self.hub.watchers
+    }
+
+    /// How many leases of the cluster each owner has. Those from a time without rights have an empty owner.
+    pub async fn count_leases(&self) -> Result<BTreeMap<Bytes, usize>, Error> {
+        leases::count(&self.context).await
     }
 
     /// The front's identity and bounds.
@@ -211,7 +236,7 @@ impl Front {
     /// `Watch.Watch`. A stream that `requires_leader` ends with [`Error::NoLeader`] when its watches wait for a
     /// region or the coordinator.
     pub fn watch(&self, requests: BoxStream<'static, WatchRequest>, requires_leader: bool) -> WatchStream {
-        WatchStream::new(Arc::clone(&self.hub), requests, requires_leader)
+        WatchStream::new(Arc::clone(&self.hub), requests, requires_leader, self.user.clone())
     }
 
     /// `Lease.LeaseGrant`.

@@ -1,18 +1,23 @@
 //! etcd's leases are the key leases of `txn` (E9).
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::TryStreamExt;
+use layer::in_parallel;
 use proto::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveResponse, LeaseLeasesResponse, LeaseRevokeResponse,
     LeaseStatus, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
 use rights::{Keys, Need, Rights};
-use txn::{LeaseId, MAX_LEASE_TTL};
+use txn::{Client, LeaseId, Leases, MAX_LEASE_TTL};
+use types::range::copied;
+use types::{ClusterId, successor};
 
 use crate::context::Context;
 use crate::error::Error;
-use crate::records::KEYS;
+use crate::records::{KEYS, LEASES};
 use crate::revision;
 use crate::view::Room;
 
@@ -20,6 +25,9 @@ use crate::view::Room;
 const MIN_TTL_S: i64 = 2;
 /// The most keys that an answer about a lease names.
 const MAX_LISTED_KEYS: usize = 100_000;
+/// The revoke of a user's leases reads so many at a time, and revokes so many at a time.
+const PAGE_LEASES: usize = 1024;
+const REVOKES: usize = 32;
 
 pub async fn grant(context: &Context, request: LeaseGrantRequest, owner: &[u8]) -> Result<LeaseGrantResponse, Error> {
     let ttl = request.ttl.max(MIN_TTL_S);
@@ -93,6 +101,46 @@ pub async fn list(context: &Context, owner: Option<&str>, room: &mut Room<'_>) -
         rest = beyond;
     }
     Ok(LeaseLeasesResponse { header: context.header(revision::of(present.timestamp())), leases })
+}
+
+pub async fn count(context: &Context) -> Result<BTreeMap<Bytes, usize>, Error> {
+    let present = context.present().await?;
+    let mut counts = BTreeMap::new();
+    let mut rest = Some(context.leases.records().all_living());
+    while let Some(range) = rest {
+        let (page, beyond) = present.scan_page(range).await?;
+        for (_, owner) in page {
+            match counts.get_mut(&owner) {
+                Some(count) => *count += 1,
+                // A slice would keep its page in memory.
+                None => drop(counts.insert(copied(&owner), 1)),
+            }
+        }
+        rest = beyond;
+    }
+    Ok(counts)
+}
+
+/// Revokes the leases that a user has granted at the etcd port, with their keys. Returns their number.
+///
+/// # Errors
+/// Those of a transaction. The call may be repeated.
+pub async fn revoke_all(client: &Client, cluster: ClusterId, user: &str) -> Result<u64, txn::Error> {
+    // Watches take the commit timestamp for a revision (E2).
+    let leases = &Leases::new(&client.with_unique_commits(), cluster, LEASES);
+    let mut rest = leases.records().all_living();
+    let mut count = 0;
+    loop {
+        let page = client.snapshot(client.timestamp().await?).scan(rest.clone(), PAGE_LEASES).await?;
+        let Some((last, _)) = page.last() else { return Ok(count) };
+        rest.start = successor(last);
+        let own = page.iter().filter(|(_, owner)| owner[..] == *user.as_bytes());
+        let ids =
+            Vec::from_iter(own.filter_map(|(record, _)| Some(LeaseId(u64::from_be_bytes(*record.last_chunk()?)))));
+        let revokes = Vec::from_iter(ids.into_iter().map(|id| leases.revoke(id)));
+        let ended: Vec<_> = in_parallel(REVOKES, revokes.into_iter()).try_collect().await?;
+        count += ended.iter().flatten().count() as u64;
+    }
 }
 
 pub async fn may_use(context: &Context, id: i64, rights: &Rights) -> Result<Option<bool>, Error> {

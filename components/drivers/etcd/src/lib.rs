@@ -42,6 +42,7 @@ pub use error::Error;
 pub use evaluate::{TXN, TXN_APART};
 pub use front::Front;
 pub use keys::{MAX_REQUEST_BYTES, Writer, client_pair, stored_pair};
+pub use leases::revoke_all;
 pub use records::{LEASES, MAX_KEY_BYTES, OWNER, PREFIX, is_leased, stored_key, stored_range};
 pub use view::Budget;
 pub use watch::{Memory, WatchJudge, WatchStream};

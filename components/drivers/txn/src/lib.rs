@@ -60,7 +60,7 @@ pub use consumer::Consumer;
 pub use database::{Database, DatabaseParts, LeaseRegistry, StaleSnapshot};
 pub use error::Error;
 pub use gate::{Gate, Refusal};
-pub use lease_records::{LeaseId, MAX_LEASE_TTL, MIN_LEASE_TTL, Records as LeaseRecords};
+pub use lease_records::{LeaseId, MAX_LEASE_TTL, MAX_LEASES, MIN_LEASE_TTL, Records as LeaseRecords};
 pub use leases::{
     Answering, Done, Election, Footprint, Keeper, Leader, Lease, LeaseLoss, Leases, Lock, Observer, Procedure, Reaper,
     TimeToLive, Token, procedures,

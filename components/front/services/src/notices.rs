@@ -19,10 +19,9 @@ use node::notices::{Notice, Source};
 use proto::feed::notice::Kind;
 use proto::feed::notices_server::{Notices, NoticesServer};
 use proto::feed::{self, ChangedKey, NoticesRequest, Rescan};
-use rights::Need;
+use rights::{Denial, Need, Shares};
 use runtime::clock::Clock;
 use store::{StoreHandle, StoreState};
-use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status};
 use types::{ClusterKind, ColumnFamily, Instant, KeyRange, RequestError, StoreId};
@@ -45,7 +44,7 @@ const PAGE_BYTES: usize = 1 << 20;
 /// Serves `raftyard.feed.Notices` for one store.
 pub(crate) struct NoticesService {
     cluster: Arc<Cluster>,
-    streams: Arc<Semaphore>,
+    streams: Shares,
     activity: Arc<Activity>,
 }
 
@@ -62,7 +61,7 @@ pub fn service(store: StoreHandle, pd: PdClient, clock: Arc<dyn Clock>, activity
     let links = GrpcLinks::new(pd.clone(), clock).of_store(store.ident().store);
     let raw = RawClient::new(pd.clone(), ClientConfig::default());
     let cluster = Arc::new(Cluster { store, pd, links, raw });
-    NoticesServer::new(NoticesService { cluster, streams: Arc::new(Semaphore::new(MAX_STREAMS)), activity })
+    NoticesServer::new(NoticesService { cluster, streams: Shares::new("raw watches", MAX_STREAMS), activity })
         .max_decoding_message_size(MAX_REQUEST_BYTES)
 }
 
@@ -82,9 +81,12 @@ impl Notices for NoticesService {
         if let kind @ ClusterKind::Layer(_) = store.kind() {
             return Err(Status::failed_precondition(format!("this cluster is of kind {kind}: use raftyard.feed.Feed")));
         }
-        let full =
-            |_| Status::resource_exhausted(format!("this server has {MAX_STREAMS} watches: watch at another server"));
-        let place = Arc::clone(&self.streams).try_acquire_owned().map_err(full)?;
+        let place = access.take(&self.streams, 1).map_err(|denial| {
+            Status::resource_exhausted(match denial {
+                Denial::Full => format!("this server has {MAX_STREAMS} watches: watch at another server"),
+                Denial::Share(sentence) => sentence,
+            })
+        })?;
         let mut notices = node::notices::watch(self.cluster.clone(), family, range.clone(), TIMEOUT).boxed();
         if with_pairs {
             let raw = self.cluster.raw.with_column_family(family);

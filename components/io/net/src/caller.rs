@@ -23,6 +23,11 @@ impl Caller {
         rights::Caller { port, identity, token: None, address }
     }
 
+    /// The same for a connection without a request.
+    pub fn at_port(&self, port: Port) -> rights::Caller {
+        rights::Caller { port, identity: self.identity.clone(), token: None, address: self.address }
+    }
+
     /// What the connection proves.
     pub fn identity(&self) -> &Identity {
         &self.identity

@@ -31,6 +31,6 @@ mod x509;
 pub use caller::Caller;
 pub use connection::Connection;
 pub use dial::{DialError, Protocol, authority, connect, host_and_port};
-pub use port::{Bounds, Gate, Port, SPEAK_TLS};
+pub use port::{Bounds, Gate, Port, SPEAK_TLS, turn_away};
 pub use security::{CertificateFiles, Security, SecurityError};
 pub use tls::end_of_authority;

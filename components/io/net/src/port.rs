@@ -44,6 +44,15 @@ const MAX_WARNINGS: usize = 32;
 /// What a client is told that wants to encrypt where there are no certificates: an alert of TLS 1, "handshake failure".
 const NO_TLS: [u8; 7] = [0x15, 3, 1, 0, 2, 2, 40];
 
+/// A connection of HTTP/2 begins with settings.
+const EMPTY_SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
+/// Error codes of HTTP/2.
+const REFUSED_STREAM: u32 = 0x7;
+const INADEQUATE_SECURITY: u32 = 0xC;
+
+/// A connection that is turned away keeps its place at the port for at most so long.
+const TURN_AWAY: Duration = Duration::from_millis(50);
+
 /// What a client without encryption is told.
 pub const SPEAK_TLS: &str = "this port speaks TLS alone: connect with an authority, a certificate and its key";
 
@@ -245,7 +254,11 @@ impl Greeter {
             None => Connection::plain(stream, self.security.clone()),
             Some(_) if !is_encrypted => {
                 // HTTP/2 begins with "PRI", and no method of HTTP/1 that we serve does.
-                let answer = if first == *b"PR" { goaway(SPEAK_TLS) } else { bad_request(SPEAK_TLS) };
+                let answer = if first == *b"PR" {
+                    [&EMPTY_SETTINGS[..], &goaway(INADEQUATE_SECURITY, SPEAK_TLS)].concat()
+                } else {
+                    http_error("400 Bad Request", SPEAK_TLS)
+                };
                 refuse(stream, &answer).await;
                 return Err("it does not speak TLS".to_owned());
             }
@@ -279,21 +292,35 @@ async fn refuse(mut stream: TcpStream, answer: &[u8]) {
     }
 }
 
-fn bad_request(reason: &str) -> Vec<u8> {
+/// Tells a client that the port has no place for it, and closes the connection.
+pub async fn turn_away(mut connection: Connection, reason: String) {
+    let answer = async {
+        let mut request = vec![0; 4096];
+        connection.read_exact(&mut request[..2]).await?;
+        // Without settings before it, a client of gRPC takes the attempt for a failure, and waits before the next one.
+        let is_http2 = request.starts_with(b"PR");
+        let answer =
+            if is_http2 { goaway(REFUSED_STREAM, &reason) } else { http_error("429 Too Many Requests", &reason) };
+        connection.write_all(&answer).await?;
+        connection.shutdown().await?;
+        while connection.read(&mut request).await? > 0 {}
+        io::Result::Ok(())
+    };
+    // The connection is over in any case.
+    let _ = timeout(TURN_AWAY, answer).await;
+}
+
+fn http_error(status: &str, reason: &str) -> Vec<u8> {
     let length = reason.len() + 1;
-    let head = "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nconnection: close";
+    let head = format!("HTTP/1.1 {status}\r\ncontent-type: text/plain\r\nconnection: close");
     format!("{head}\r\ncontent-length: {length}\r\n\r\n{reason}\n").into_bytes()
 }
 
-/// Settings, without which no connection of HTTP/2 begins, and its end for want of security.
-fn goaway(reason: &str) -> Vec<u8> {
-    const SETTINGS: u8 = 4;
+/// The end of a connection of HTTP/2.
+fn goaway(code: u32, reason: &str) -> Vec<u8> {
     const GOAWAY: u8 = 7;
-    const INADEQUATE_SECURITY: u32 = 0xC;
     let length = (8 + reason.len()) as u32;
-    let settings = [0, 0, 0, SETTINGS, 0, 0, 0, 0, 0];
-    let head = [&length.to_be_bytes()[1..], &[GOAWAY, 0, 0, 0, 0, 0], &[0; 4], &INADEQUATE_SECURITY.to_be_bytes()];
-    [&settings, &head.concat()[..], reason.as_bytes()].concat()
+    [&length.to_be_bytes()[1..], &[GOAWAY, 0, 0, 0, 0, 0], &[0; 4], &code.to_be_bytes(), reason.as_bytes()].concat()
 }
 
 /// Ends a connection so that the last bytes arrive.

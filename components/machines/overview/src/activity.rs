@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use rights::ETCD_KEYS;
+use rights::{ETCD_KEYS, Holding};
 use serde::{Deserialize, Serialize};
 use types::range::is_unprintable;
 
@@ -188,6 +188,8 @@ pub struct Top {
     pub prefixes: Vec<TopRow>,
     /// By each request's first key.
     pub keys: Vec<TopRow>,
+    /// What users hold of connections, watches and leases. Of several stores, each row has the one with most.
+    pub holdings: Vec<Holding>,
     /// The stores that have not answered.
     pub missing: Vec<Missing>,
 }
@@ -200,6 +202,10 @@ impl Top {
         self.clients.extend(other.clients);
         self.prefixes.extend(other.prefixes);
         self.keys.extend(other.keys);
+        self.holdings.extend(other.holdings);
+        self.holdings.sort_by_key(|row| (row.what.clone(), row.user.clone(), Reverse(row.held)));
+        self.holdings.dedup_by(|next, most| next.what == most.what && next.user == most.user);
+        self.holdings.sort_by_key(|row| (row.what.clone(), Reverse(row.held)));
     }
 
     /// Sums equal rows. Keeps those with the largest share of any measure, so that one large scan stays in sight.

@@ -217,6 +217,9 @@ pub struct StoreNow {
     /// Only a store with a copy of the users and roles tells it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub policy_revision: Option<u64>,
+    /// For each bound, the user that holds most of it, if that is 80 % of its share.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub holdings: Vec<rights::Holding>,
     /// An earlier release tells none, and neither does a store that has not opened its data yet.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub vitals: Option<Vitals>,

@@ -13,6 +13,7 @@ mod isolation;
 mod outage;
 mod regions;
 mod repairs;
+mod rights;
 mod stores;
 #[cfg(test)]
 mod tests;
@@ -125,6 +126,8 @@ kinds! {
     MembershipDiffers = "roster-differs",
     /// A store has an outdated copy of the users and roles.
     PolicyLate = "policy-late",
+    /// A user holds most of its share of connections, watches or leases.
+    ShareUsed = "share-used",
     /// A store lacks the setting for keys that expire, and so gets no replica.
     TtlMissing = "ttl-missing",
     /// The wall clock of the coordinator, of one of its voters, or of a store with TTL differs from the clocks of the
@@ -220,7 +223,7 @@ impl Kind {
             | Self::PolicyLate | Self::TtlMissing | Self::ClockDiffers | Self::TimestampsAhead | Self::LowOnSpace
             | Self::StoreSheds | Self::RuleUnmet | Self::SchedulersWait | Self::BackupBehind | Self::HoldForgotten
             | Self::SafePointStill | Self::BlobGarbageStays | Self::ExpiryBehind | Self::CertificateExpires
-            | Self::NotChecked => return None,
+            | Self::NotChecked | Self::ShareUsed => return None,
         })
     }
 }
@@ -273,6 +276,7 @@ pub(crate) fn find(poll: &Poll, summary: &RegionSummary, unix_ms: u64) -> Vec<Pr
     problems.extend(timestamps::find(poll));
     problems.extend(watches::find(poll));
     problems.extend(expiry::find(poll));
+    problems.extend(rights::find(poll));
     for (what, cause) in &poll.unanswered {
         let text = format!("The coordinator did not report {what}: {cause}. Ask again, and then read its log.");
         problems.push(Problem::new(Kind::NotChecked, text));

@@ -10,7 +10,8 @@
 //!
 //! This crate must never read a clock or draw a random number.
 //!
-//! Reading order: `need`, `secret`, `policy`, `change`, `caller`, `ranges`, `rules`, `refusal`.
+//! Reading order: `need`, `secret`, `policy`, `change`, `caller`, `ranges`, `rules`, `refusal`; then `shares`
+//! and `quota`.
 
 mod caller;
 mod change;
@@ -20,6 +21,7 @@ mod ranges;
 mod refusal;
 mod rules;
 mod secret;
+mod shares;
 
 pub use self::caller::{Caller, Certificate, Identity, Port, READ_ONLY_PREFIX};
 pub use self::change::{Change, ChangeError, MAX_NAME_BYTES, MAX_POLICY_BYTES, MAX_SPACES};
@@ -31,3 +33,4 @@ pub use self::policy::{
 pub use self::refusal::{DENIED, Refusal};
 pub use self::rules::{Rights, Rules};
 pub use self::secret::{Password, Secret};
+pub use self::shares::{Denial, Holding, Share, Shares};

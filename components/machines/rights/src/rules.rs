@@ -209,6 +209,7 @@ impl Rights {
         self.read_only.as_deref().filter(|_| matches!(need, Need::Writer | Need::Write(_) | Need::Hold | Need::Root))
     }
 
+    #[inline]
     fn granted(&self) -> Option<&Granted> {
         if let Holder::User(granted) = &self.holder { Some(granted) } else { None }
     }
@@ -219,8 +220,15 @@ impl Rights {
     }
 
     /// The same, for keeping.
+    #[inline]
     pub fn shared_user(&self) -> Option<&Arc<str>> {
         Some(&self.granted()?.name)
+    }
+
+    /// The same, unless the user is root. Only such a user has shares (J19).
+    #[inline]
+    pub fn limited_user(&self) -> Option<&Arc<str>> {
+        self.shared_user().filter(|_| !self.is_root())
     }
 
     /// The range to which each scan is cut, before it is judged (J11).

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::Waker;
 use std::time::Duration;
 
 use futures::channel::oneshot;
 use parking_lot::Mutex;
+use rights::{Denial, Share, Shares};
 use txn::watch::{WatchError, WatchHandle};
 use types::{KeyRange, planted};
 
@@ -25,7 +25,7 @@ pub struct Hub {
     pub pages: Pages,
     pub queue: Mutex<Queue>,
     pub checks: Arc<Checks>,
-    watchers: AtomicUsize,
+    pub watchers: Shares,
     state: Mutex<State>,
 }
 
@@ -86,13 +86,14 @@ const KEY_BYTES_PER_WATCH: usize = 1024;
 /// A part of the watches that a front may have.
 pub struct Permit {
     hub: Arc<Hub>,
-    count: usize,
+    _share: Share,
 }
 
 /// For the streams, and for health.
 impl Hub {
     pub fn new(context: Arc<Context>) -> Arc<Self> {
-        let (queue, watchers, state) = Default::default();
+        let (queue, state) = Default::default();
+        let watchers = Shares::new("etcd watches", context.config.max_watchers);
         let pages = Pages::new(Arc::clone(&context));
         Arc::new(Self { pages, checks: Checks::new(Arc::clone(&context)), context, queue, watchers, state })
     }
@@ -115,12 +116,10 @@ impl Hub {
         self.state.lock().is_closed = true;
     }
 
-    /// `None` at the bound.
-    pub fn permit(self: &Arc<Self>, key_bytes: usize) -> Option<Permit> {
-        let count = 1 + key_bytes / KEY_BYTES_PER_WATCH;
-        let before = self.watchers.fetch_add(count, Ordering::Relaxed);
+    pub fn permit(self: &Arc<Self>, user: Option<&Arc<str>>, key_bytes: usize) -> Result<Permit, Denial> {
+        let share = self.watchers.take(user, 1 + key_bytes / KEY_BYTES_PER_WATCH)?;
         self.context.metrics.watchers.inc();
-        Some(Permit { hub: Arc::clone(self), count }).filter(|_| before + count <= self.context.config.max_watchers)
+        Ok(Permit { hub: Arc::clone(self), _share: share })
     }
 
     /// The start and the mark of the oldest reader of these keys; `None` until one is open.
@@ -342,7 +341,6 @@ impl Drop for Subscription {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        self.hub.watchers.fetch_sub(self.count, Ordering::Relaxed);
         self.hub.context.metrics.watchers.dec();
     }
 }

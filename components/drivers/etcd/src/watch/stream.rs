@@ -13,6 +13,7 @@ use layer::BoxFuture;
 use observe::metrics::etcd::EtcdFailure;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse};
+use rights::Denial;
 use types::range::copied;
 use types::{KeyRange, planted};
 
@@ -51,6 +52,9 @@ pub trait WatchJudge: Send {
 
     /// Why the client may not have this watch now.
     fn refusal(&self, request: &WatchCreateRequest) -> Option<String>;
+
+    /// The user in whose share a new watch counts (J19).
+    fn user(&self) -> Option<&Arc<str>>;
 }
 
 /// The answers of one call of Watch. It works only while it is read, and goes on after the end of the requests.
@@ -75,10 +79,17 @@ pub struct WatchStream {
     tick: Option<BoxFuture<'static, ()>>,
     ticks: u64,
     judge: Option<Box<dyn WatchJudge>>,
+    /// Without a judge, the watches count in the share of this user.
+    user: Option<Arc<str>>,
 }
 
 impl WatchStream {
-    pub(crate) fn new(hub: Arc<Hub>, requests: BoxStream<'static, WatchRequest>, requires_leader: bool) -> Self {
+    pub(crate) fn new(
+        hub: Arc<Hub>,
+        requests: BoxStream<'static, WatchRequest>,
+        requires_leader: bool,
+        user: Option<Arc<str>>,
+    ) -> Self {
         Self {
             watchers: Watchers::new(Arc::clone(&hub.context)),
             broken: hub.broken(),
@@ -94,6 +105,7 @@ impl WatchStream {
             tick: None,
             ticks: 0,
             judge: None,
+            user,
         }
     }
 
@@ -280,14 +292,16 @@ impl WatchStream {
         if let Some(reason) = self.judge.as_ref().and_then(|judge| judge.refusal(&request)) {
             return Err((EtcdFailure::Refused, reason));
         }
-        let permit = self.hub.permit(request.key.len() + request.range_end.len()).ok_or_else(|| {
-            let most = self.hub.context.config.max_watchers;
-            (
-                EtcdFailure::Bound,
-                format!(
-                    "raftyard: this server has room for {most} watches: use another one, or raise etcd.max-watchers"
-                ),
-            )
+        let user = self.judge.as_ref().map_or(self.user.as_ref(), |judge| judge.user());
+        let permit = self.hub.permit(user, request.key.len() + request.range_end.len()).map_err(|denial| {
+            let most = self.hub.watchers.most();
+            let reason = match denial {
+                Denial::Full => {
+                    format!("this server has room for {most} watches: use another one, or raise etcd.max-watchers")
+                }
+                Denial::Share(sentence) => sentence,
+            };
+            (EtcdFailure::Bound, format!("raftyard: {reason}"))
         })?;
         let mut id = request.watch_id;
         if id == 0 {

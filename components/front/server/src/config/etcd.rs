@@ -24,6 +24,8 @@ section! {
         max_txn_ops: usize = 128;
         /// The most watches at this server.
         max_watchers: usize = 100_000;
+        /// The leases of the cluster that users divide among them, while rights are on.
+        max_leases: usize = txn::MAX_LEASES;
         /// The most old versions that wait for a Compact, in all regions that this store leads.
         history_bytes: u64 = txn::GcConfig::default().history_bytes;
         /// Whether `serializable` reads use this server's replica, and may be 100 ms old.
@@ -50,6 +52,7 @@ impl EtcdConfig {
             between("etcd.max-request-bytes", self.max_request_bytes, 1024, MAX_REQUEST_BYTES),
             between("etcd.max-txn-ops", self.max_txn_ops, 1, MAX_TXN_OPS),
             at_least("etcd.max-watchers", self.max_watchers, 1),
+            between("etcd.max-leases", self.max_leases, 1, txn::MAX_LEASES),
             self.validate_version(),
         ])
     }

@@ -67,7 +67,9 @@ pub(super) fn serve(
         }
     };
     let routes = routes.into_axum_router().fallback(refuse);
-    let serving = services::port::serve(Settings::default(), guard(routes.into(), judge), Box::pin(incoming));
+    let admission = Some(judge.admission(rights::Port::Main, Bounds::clients().connections));
+    let settings = Settings { admission, ..Settings::default() };
+    let serving = services::port::serve(settings, guard(routes.into(), judge), Box::pin(incoming));
     runtime.spawn(async {
         let _ends_with_the_last_connection = serving.await;
     });

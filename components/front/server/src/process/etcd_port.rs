@@ -126,7 +126,8 @@ impl EtcdPort {
         let front = Front::start(client, settings, metrics, logger.clone());
         let guard = Guard::new([config.etcd.addr.as_str(), &self.address]);
         let member = Member::start(front, config.etcd.version.clone(), store.clone(), pd.clone(), used_bytes);
-        let (routes, shortcut) = routes(Arc::clone(&member), bounds, guard, judge.clone(), admin.clone(), activity);
+        let (routes, shortcut) =
+            routes(Arc::clone(&member), bounds, guard, judge.clone(), admin.clone(), activity, config.etcd.max_leases);
         // A client of the gateway says nothing while it watches, and HTTP/1 has no probe of its own.
         let are_probed = probe_connections(&self.listener);
         if !are_probed {
@@ -147,6 +148,7 @@ impl EtcdPort {
             ping_interval: PING_INTERVAL,
             ping_timeout: PING_TIMEOUT,
             shortcut: Some(shortcut),
+            admission: Some(judge.admission(rights::Port::Etcd, Bounds::clients().connections)),
         };
         let connections = port.into_stream().take_until(member.dismissal(false)).boxed();
         let serving = services::port::serve(settings, routes, connections);

@@ -461,7 +461,8 @@ async fn start(
     let routes = access::guard(routes, &judge);
     let port = Port::new(listener, Bounds::clients(), security, connections, logger.clone());
     let port = transport.serve(port.gated(judge.raft_gate()));
-    let settings = Settings { window_bytes: config.connection_window_bytes(), ..Settings::default() };
+    let admission = Some(judge.admission(rights::Port::Main, Bounds::clients().connections));
+    let settings = Settings { window_bytes: config.connection_window_bytes(), admission, ..Settings::default() };
     let serving = services::port::serve(settings, routes, Box::pin(port.into_stream()));
     runtime.serve("grpc", serving, &logger);
     process::register(registry);

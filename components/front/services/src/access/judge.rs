@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use axum::http::{Method, Uri};
 use net::Security;
 use parking_lot::{Mutex, RwLock};
-use rights::{Caller, Need, Policy, Port, Refusal, Rights, Rules};
+use rights::{Caller, Holding, Need, Policy, Port, Refusal, Rights, Rules, Shares};
 use slog::Logger;
 use tokio::sync::watch;
 use types::StoreId;
@@ -32,6 +32,8 @@ struct Parts {
     audit: Arc<Audit>,
     /// The names of the certificates at the main port. Each connection keeps its name's entry alive.
     connected: Mutex<BTreeMap<Arc<str>, Weak<Connected>>>,
+    /// The bounds that users hold parts of, by name.
+    shares: Mutex<BTreeMap<&'static str, Shares>>,
 }
 
 struct Connected;
@@ -48,6 +50,7 @@ impl Judge {
             security,
             audit: Audit::new(logger),
             connected: Mutex::default(),
+            shares: Mutex::default(),
         }))
     }
 
@@ -140,6 +143,16 @@ impl Judge {
     pub fn connected(&self) -> Vec<String> {
         let connected = self.0.connected.lock();
         connected.iter().filter(|(_, alive)| alive.strong_count() > 0).map(|(name, _)| name.to_string()).collect()
+    }
+
+    /// Adds a bound to the [holdings](Self::holdings).
+    pub(crate) fn report(&self, shares: &Shares) {
+        self.0.shares.lock().insert(shares.what(), shares.clone());
+    }
+
+    /// For each bound, the users that hold most of it, the largest first (J19).
+    pub fn holdings(&self) -> Vec<Holding> {
+        self.0.shares.lock().values().flat_map(Shares::holdings).collect()
     }
 
     pub(super) fn note(&self, connection: &net::Caller) {

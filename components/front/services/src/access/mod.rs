@@ -9,9 +9,10 @@
 //! - Each refusal for a lack of rights leaves a line in the audit.
 //! - Judging never waits, and never asks another process (J6).
 //!
-//! Reading order: this file, `judge`, `table`, `guard`, `audit`, `origin`.
+//! Reading order: this file, `judge`, `table`, `guard`, `audit`, `origin`, `connections`.
 
 mod audit;
+mod connections;
 mod guard;
 mod judge;
 mod origin;
@@ -21,10 +22,11 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use axum::http::{Extensions, Method, Uri};
-use rights::{Caller, Need, Refusal, Rights, Secret};
+use rights::{Caller, Denial, Need, Refusal, Rights, Secret, Share, Shares};
 use ring::rand::{SystemRandom, generate};
 use tonic::{Code, Status};
 
+pub(crate) use self::connections::claim_connection;
 pub use self::guard::guard;
 pub(crate) use self::guard::{CALLER, FORWARDED, caller_header};
 pub use self::judge::Judge;
@@ -85,6 +87,15 @@ impl Access {
                 self.audit_refusal(refusal);
             }
         })
+    }
+
+    /// Takes a part of a bound for the caller (J19). The audit has a user's denial.
+    pub(crate) fn take(&self, shares: &Shares, count: usize) -> Result<Share, Denial> {
+        let user = self.rights().limited_user();
+        self.issuer().into_iter().filter(|_| user.is_some()).for_each(|judge| judge.report(shares));
+        // The sentence has counts, which would keep the audit from summing its repeats.
+        let audit = |_: &Denial| self.audit_refusal(&format!("the user has its share of the {}", shares.what()));
+        shares.take(user, count).inspect_err(|denial| user.into_iter().for_each(|_| audit(denial)))
     }
 
     /// Takes the newest policy, and says whether that is another one. A stream calls it before each message (J7).

@@ -32,7 +32,7 @@ use super::outbox::Outbox;
 use super::owners::Owners;
 use super::unary::{Call, judge};
 use super::wire::{Messages, Wire, status};
-use crate::access::Access;
+use crate::access::{Access, claim_connection};
 use crate::activity::{Activity, Report, Source};
 use crate::kv::{Outgoing, Reservation, Reservations, SharedBounds};
 use crate::port::own_task;
@@ -151,6 +151,11 @@ impl Service {
         let token = shown.map(|shown| Bytes::copy_from_slice(shown.strip_prefix(b"Bearer ").unwrap_or(shown)));
         let caller = rights::Caller { token, ..net::Caller::at(Port::Etcd, request.extensions()) };
         let admitted = self.auth.judge.admit(caller, request.method(), path).map(|access| access.named(headers));
+        if let Some(user) =
+            admitted.as_ref().ok().filter(|_| shown.is_some()).and_then(|access| access.rights().shared_user())
+        {
+            claim_connection(request.extensions(), user);
+        }
         admitted.map_err(|refusal| self.member.failure(&of_refusal(refusal)))
     }
 
@@ -299,7 +304,7 @@ fn observe(service: Arc<Service>, caller: Caller, request: Request) -> BoxFuture
     let Caller { wire, mut access, requires_leader } = caller;
     answer(wire, async move {
         let pb::LeaderRequest { name } = wire.decode(service.message(wire, request).await?)?;
-        let leaders = service.member.front.observe(&name);
+        let leaders = service.member.front.for_user(access.rights()).observe(&name);
         let observed = name.clone();
         let revoked = revocation(access.clone(), move |check| check.observe(&observed));
         let member = Arc::clone(&service.member);
@@ -391,8 +396,12 @@ fn respond(wire: Wire, mut answers: Answers) -> BoxFuture<'static, Response> {
 fn authenticate(service: Arc<Service>, caller: Caller, request: Request) -> BoxFuture<'static, Response> {
     let Caller { wire, access, .. } = caller;
     answer(wire, async move {
-        let login = wire.decode(service.bounded_message(wire, request, MAX_LOGIN_BYTES).await?)?;
+        let extensions = request.extensions().clone();
+        let login: pb::AuthenticateRequest =
+            wire.decode(service.bounded_message(wire, request, MAX_LOGIN_BYTES).await?)?;
+        let name = login.name.as_str().into();
         let token = service.auth.log_in(&access, login).await.map_err(|error| status(&error))?;
+        claim_connection(&extensions, &name);
         Ok(wire.answer(wire.encode(&pb::AuthenticateResponse { header: service.member.front.header(), token }, false)))
     })
 }

@@ -1,5 +1,7 @@
 //! What each message needs of its caller (J3), and etcd's words for a refusal. The audit has the details.
 
+use std::sync::Arc;
+
 use etcd::{Error, WatchJudge, stored_key};
 use futures::future::BoxFuture;
 use proto::etcdserverpb as pb;
@@ -153,5 +155,9 @@ impl WatchJudge for Access {
         let key: &[u8] = if request.key.is_empty() { &[0] } else { &request.key[..] };
         let error = Check::new(self).read(key, &request.range_end).err()?;
         Some(format!("rpc error: code = {:?} desc = {error}", Code::from_i32(error.grpc_code())))
+    }
+
+    fn user(&self) -> Option<&Arc<str>> {
+        self.rights().limited_user()
     }
 }

@@ -1,31 +1,57 @@
-//! Who may use which lease (J15).
+//! Who may use which lease (J15), and who may have another one (J19).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use etcd::{Budget, Candidate, Error, Front};
 use parking_lot::Mutex;
 use proto::etcdserverpb as pb;
+use rights::{Denial, Shares};
+use tokio::time::sleep;
 
 use super::needs::Check;
-use crate::access::Access;
+use crate::access::{Access, Judge};
 
 /// All that was allowed is forgotten after this time, or at this number.
 const MEMORY_TIME: Duration = Duration::from_secs(10);
 const MAX_REMEMBERED: usize = 1 << 17;
+/// The pause after a count of the leases is so many times as long as the count, within these limits.
+const PAUSE_FACTOR: u32 = 50;
+const MIN_PAUSE: Duration = Duration::from_secs(2);
+const MAX_PAUSE: Duration = Duration::from_secs(30);
 
 /// A lease, the generation of a policy, and a user.
 type Use = (i64, u64, String);
 
 pub(super) struct Owners {
     front: Front,
+    /// The leases of the cluster at the last count, and those that this server has granted since.
+    leases: Shares,
     /// What was allowed since a moment.
     allowed: Mutex<(Instant, BTreeSet<Use>)>,
 }
 
 impl Owners {
-    pub(super) fn new(front: Front) -> Self {
-        Self { front, allowed: Mutex::new((Instant::now(), BTreeSet::new())) }
+    /// Counts the leases until the current runtime ends.
+    pub(super) fn start(front: Front, judge: &Judge, max_leases: usize) -> Self {
+        let leases = Shares::new("etcd leases", max_leases);
+        judge.report(&leases);
+        tokio::spawn(keep_count(front.clone(), judge.clone(), leases.clone()));
+        Self { front, leases, allowed: Mutex::new((Instant::now(), BTreeSet::new())) }
+    }
+
+    /// Counts a new lease in its user's share.
+    fn admit(&self, access: &Access) -> Result<(), Error> {
+        if access.rights().limited_user().is_none() {
+            return Ok(());
+        }
+        match access.take(&self.leases, 1) {
+            Ok(share) => share.keep(),
+            Err(Denial::Share(sentence)) => return Err(Error::Exhausted(sentence)),
+            Err(Denial::Full) => return Err(Error::TooManyRequests),
+        }
+        Ok(())
     }
 
     /// Judges renewals and puts. A missing lease passes, because each call has its own answer for that.
@@ -65,6 +91,7 @@ impl Owners {
         access: &Access,
         request: pb::LeaseGrantRequest,
     ) -> Result<pb::LeaseGrantResponse, Error> {
+        self.admit(access)?;
         let granted = self.front.grant(request, access.rights().user()).await?;
         if !access.rights().is_root() {
             self.with_allowed(access, granted.id, BTreeSet::insert);
@@ -74,7 +101,10 @@ impl Owners {
 
     pub(super) async fn enlist(&self, access: &Access, request: pb::CampaignRequest) -> Result<Candidate, Error> {
         let owner = access.rights().user().map(str::to_owned);
-        self.front.enlist(request, owner).await
+        if request.lease == 0 {
+            self.admit(access)?;
+        }
+        self.front.for_user(access.rights()).enlist(request, owner).await
     }
 
     /// A revoke deletes keys, so no earlier yes counts.
@@ -98,5 +128,32 @@ impl Owners {
         let answer = self.front.time_to_live(request, budget).await?;
         answer.keys.iter().try_for_each(|key| Check::new(access).read(key, &[]))?;
         Ok(answer)
+    }
+}
+
+/// Leases end by themselves, and other servers grant them too. So only a scan knows who has how many. Never ends.
+async fn keep_count(front: Front, judge: Judge, leases: Shares) {
+    let mut pause = MIN_PAUSE;
+    loop {
+        sleep(pause).await;
+        let began = Instant::now();
+        // The next grant of a user begins the counts again.
+        if !leases.holdings().is_empty()
+            && let Ok(counts) = front.count_leases().await
+        {
+            let rules = judge.rules();
+            let (mut users, mut without_user) = (BTreeMap::<Arc<str>, _>::new(), 0);
+            for (owner, count) in counts {
+                let name = String::from_utf8_lossy(&owner);
+                let is_root = rules.policy().users.get(&*name).is_some_and(|user| user.roles.contains(rights::ROOT));
+                if name.is_empty() || is_root || !rules.policy().enabled {
+                    without_user += count;
+                } else {
+                    users.insert(name.into(), count);
+                }
+            }
+            leases.recount(users, without_user);
+        }
+        pause = (PAUSE_FACTOR * began.elapsed()).clamp(MIN_PAUSE, MAX_PAUSE);
     }
 }

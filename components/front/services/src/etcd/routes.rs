@@ -50,14 +50,16 @@ pub fn routes(
     judge: Judge,
     admin: AdminClient,
     activity: Arc<Activity>,
+    max_leases: usize,
 ) -> (Routes, Shortcut) {
     let front = &member.front;
+    judge.report(front.watchers());
     let outbox = Outbox::new(front.config().ring_bytes, front.metrics(), Arc::clone(&activity));
     let service = Arc::new(Service {
         renewals: tokio::sync::Semaphore::new(super::calls::MAX_SERVER_RENEWALS),
         lists: Pool::new(Arc::clone(&bounds.answers)),
         singles: Pool::new(bounds.answers.quarter()),
-        owners: Owners::new(front.clone()),
+        owners: Owners::start(front.clone(), &judge, max_leases),
         auth: Auth::new(front.clone(), judge, admin),
         bounds,
         activity,

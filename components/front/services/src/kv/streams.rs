@@ -7,7 +7,10 @@ use std::time::{Duration, Instant};
 use observe::ServerMetrics;
 use overview::watches::{StalledWatch, Watches};
 use parking_lot::Mutex;
+use rights::{Denial, Share, Shares};
 use tonic::Status;
+
+use crate::access::Access;
 
 /// Most streams that a status names.
 const MAX_SHOWN: usize = 10;
@@ -16,8 +19,8 @@ const MAX_SHOWN: usize = 10;
 type Stall = (Instant, String);
 
 /// The streams of one server. Cheap to clone.
-#[derive(Clone, Default)]
-pub struct Streams(Arc<Mutex<List>>);
+#[derive(Clone)]
+pub struct Streams(Arc<Mutex<List>>, Shares);
 
 #[derive(Default)]
 struct List {
@@ -37,6 +40,7 @@ impl List {
 /// A stream's place in the list, until it is dropped.
 pub(super) struct Place {
     streams: Streams,
+    _share: Share,
     number: u64,
     stalled_since: Option<Instant>,
     lag_seconds: u64,
@@ -44,21 +48,30 @@ pub(super) struct Place {
 }
 
 impl Streams {
+    pub(super) fn new(most: usize) -> Self {
+        Self(Arc::default(), Shares::new("watches", most))
+    }
+
     /// # Errors
-    /// `RESOURCE_EXHAUSTED` when `most` streams are open.
-    pub(super) fn enter(&self, most: usize, metrics: &Arc<ServerMetrics>) -> Result<Place, Status> {
-        let mut list = self.0.lock();
-        if list.open >= most {
+    /// `RESOURCE_EXHAUSTED` at the bound, or at the end of the user's share.
+    pub(super) fn enter(&self, access: &Access, metrics: &Arc<ServerMetrics>) -> Result<Place, Status> {
+        let share = access.take(&self.1, 1).map_err(|denial| {
             metrics.refused_watches.inc();
-            return Err(Status::resource_exhausted(format!(
-                "this server has {most} watches: watch at another server, or raise txn.max-watches"
-            )));
-        }
+            let most = self.1.most();
+            Status::resource_exhausted(match denial {
+                Denial::Full => {
+                    format!("this server has {most} watches: watch at another server, or raise txn.max-watches")
+                }
+                Denial::Share(sentence) => sentence,
+            })
+        })?;
+        let mut list = self.0.lock();
         list.open += 1;
         list.last_number += 1;
         metrics.watches.inc();
         Ok(Place {
             streams: self.clone(),
+            _share: share,
             number: list.last_number,
             stalled_since: None,
             lag_seconds: 0,

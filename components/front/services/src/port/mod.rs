@@ -22,7 +22,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
-use futures::future::{BoxFuture, FutureExt};
+use futures::future::{BoxFuture, Either, FutureExt, select};
 use futures::stream::{BoxStream, TryStreamExt};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
@@ -41,6 +41,9 @@ pub(crate) use self::tasks::own_task;
 /// Answers short calls without the router, and gives all other requests back.
 pub type Shortcut = Arc<dyn Fn(Request) -> Result<BoxFuture<'static, Response>, Box<Request>> + Send + Sync>;
 
+/// Gives the reason why a new connection is turned away, or a future that completes when the connection must end.
+pub type Admission = Arc<dyn Fn(&net::Caller) -> Result<BoxFuture<'static, ()>, String> + Send + Sync>;
+
 /// What differs between ports.
 #[derive(Clone)]
 pub struct Settings {
@@ -52,6 +55,8 @@ pub struct Settings {
     pub ping_timeout: Duration,
     /// The way of the port's short calls.
     pub shortcut: Option<Shortcut>,
+    /// Without it, each connection is served.
+    pub admission: Option<Admission>,
 }
 
 impl Default for Settings {
@@ -61,6 +66,7 @@ impl Default for Settings {
             ping_interval: limits::PROBE_INTERVAL,
             ping_timeout: limits::PROBE_TIMEOUT,
             shortcut: None,
+            admission: None,
         }
     }
 }
@@ -77,7 +83,23 @@ pub fn serve(
         // Each connection holds a receiver until it ends.
         let (stop, _) = watch::channel(());
         while let Some(connection) = connections.try_next().await? {
-            tokio::spawn(converse(connection, settings.clone(), router.clone(), stop.subscribe()));
+            let caller = connection.connect_info();
+            let place = match settings.admission.as_ref().map(|admit| admit(&caller)).transpose() {
+                Ok(place) => place,
+                Err(reason) => {
+                    tokio::spawn(net::turn_away(connection, reason));
+                    continue;
+                }
+            };
+            let task = tokio::spawn(converse(connection, caller, settings.clone(), router.clone(), stop.subscribe()));
+            if let Some(place) = place {
+                // In a task of its own, so that no request pays for it.
+                tokio::spawn(async move {
+                    if let Either::Right(((), task)) = select(task, place).await {
+                        task.abort();
+                    }
+                });
+            }
         }
         // The listener closes first, so that no new client waits for the calls of the old ones.
         drop(connections);
@@ -88,7 +110,13 @@ pub fn serve(
 }
 
 /// Serves one connection. When `stop` changes or ends, it takes no further call.
-async fn converse(connection: Connection, settings: Settings, router: Router, mut stop: watch::Receiver<()>) {
+async fn converse(
+    connection: Connection,
+    caller: net::Caller,
+    settings: Settings,
+    router: Router,
+    mut stop: watch::Receiver<()>,
+) {
     let calls = Calls::default();
     let mut builder = Builder::new(calls.clone());
     builder.http1().timer(TokioTimer::new());
@@ -103,7 +131,6 @@ async fn converse(connection: Connection, settings: Settings, router: Router, mu
         .max_local_error_reset_streams(None)
         .keep_alive_interval(settings.ping_interval)
         .keep_alive_timeout(settings.ping_timeout);
-    let caller = connection.connect_info();
     let service = service_fn(move |request: Request<Incoming>| {
         let mut request = request.map(Body::new);
         request.extensions_mut().insert(caller.clone());

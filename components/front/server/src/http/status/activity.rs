@@ -8,9 +8,10 @@ use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::{Extension, Json, Router};
 use client::admin::{Gathered, Watch};
-use overview::activity::MAX_ROWS;
+use overview::activity::{MAX_ROWS, Top};
 use serde::Deserialize;
 use serde_json::json;
+use services::access::Judge;
 use services::activity::Activity;
 use types::range::HexKey;
 
@@ -55,6 +56,7 @@ pub(super) async fn slow(
 
 pub(super) async fn top(
     State(watch): State<Arc<Watch>>,
+    Extension(judge): Extension<Judge>,
     own: Own,
     scope: Result<Query<Scope>, QueryRejection>,
 ) -> Answer {
@@ -66,7 +68,10 @@ pub(super) async fn top(
     }
     let activity = serving(own)?;
     // The sums take milliseconds, which no request should wait for.
-    let top = tokio::task::spawn_blocking(move || json!(activity.sampler().top(&prefix))).await;
+    let top = tokio::task::spawn_blocking(move || {
+        json!(Top { holdings: judge.holdings(), ..activity.sampler().top(&prefix) })
+    })
+    .await;
     top.map(Json).map_err(|error| refuse(StatusCode::SERVICE_UNAVAILABLE, error))
 }
 

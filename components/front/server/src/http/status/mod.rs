@@ -247,6 +247,13 @@ async fn status(State(source): Source, Extension(judge): Extension<Judge>, uri: 
     if revision > 0 {
         status["policy_revision"] = revision.into();
     }
+    let mut holdings = judge.holdings();
+    // The smaller users of a bound may be near their shares only because of the largest one.
+    holdings.dedup_by(|next, largest| next.what == largest.what);
+    holdings.retain(rights::Holding::is_near);
+    if !holdings.is_empty() {
+        status["holdings"] = json!(holdings);
+    }
     if let Some(vitals) = (uri.query() == Some("vitals")).then(|| source.vitals()).flatten() {
         status["vitals"] = json!(vitals);
         status["unix_ms"] = SystemWallClock.unix_ms().into();

@@ -48,7 +48,7 @@ impl Feed for FeedService {
         let Wish { range, start, options } = Wish::read(request.into_inner(), self.spare.account())?;
         // A cursor may have given the range. The reader refuses a cursor of any other range.
         judge_watch(&mut access, &range)?;
-        let place = transactions.streams().enter(transactions.config().max_watches, &self.evaluator.metrics)?;
+        let place = transactions.streams().enter(&access, &self.evaluator.metrics)?;
         let cluster = self.evaluator.store().ident().cluster;
         let opener = Opener { transactions: transactions.clone(), cluster, range, options };
         let stream = WatchStream::open(opener, start, place, access, Arc::clone(&self.evaluator)).await?;

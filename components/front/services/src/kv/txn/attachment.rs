@@ -82,8 +82,8 @@ impl Transactions {
             leases: ClientLeases::new(store, &client, dependencies.judge, &dependencies.config.lease_prefix),
             watched: txn::watch::Locks::of_store(&client),
             client,
+            streams: Streams::new(dependencies.config.max_watches),
             config: dependencies.config,
-            streams: Streams::default(),
             unstarted: Mutex::new(Some((mvcc, queue))),
             tasks: OnceLock::new(),
         }))
