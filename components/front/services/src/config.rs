@@ -9,6 +9,8 @@ pub struct KvConfig {
     pub max_requests: usize,
     /// Most bytes of keys and values to be written that the store works on at a time. One request is always taken.
     pub max_write_bytes: usize,
+    /// The window of each user, while another user is active (J20).
+    pub user_requests: usize,
     /// Answers that one `BatchCommands` stream has ready, from which on it begins no further request: its client does
     /// not read.
     pub max_unsent_answers: usize,
@@ -25,6 +27,7 @@ impl Default for KvConfig {
         Self {
             max_requests: 64 << 10,
             max_write_bytes: 512 << 20,
+            user_requests: 64,
             max_unsent_answers: 4096,
             max_message_bytes: 1 << 30,
             max_answer_bytes: 256 << 20,

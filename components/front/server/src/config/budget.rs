@@ -14,6 +14,7 @@ use types::limits::MAX_APPEND_BYTES;
 use super::KvConfig;
 use super::{Config, Machine};
 
+const USER_REQUESTS_PER_THREAD: usize = 32;
 const MIB: u64 = 1 << 20;
 
 /// A smaller budget counts as this one. It leaves room for a message with the largest entry.
@@ -111,6 +112,10 @@ impl Config {
         let single_answer_bytes = (self.budget() / 2).min(usual.max_single_answer_bytes as u64) as usize;
         KvConfig {
             max_message_bytes: self.server.max_message_bytes,
+            user_requests: match self.server.user_requests {
+                0 => USER_REQUESTS_PER_THREAD * self.server.grpc_threads,
+                written => written,
+            },
             max_answer_bytes: self.server.max_answer_bytes,
             max_single_answer_bytes: single_answer_bytes.max(self.server.max_answer_bytes),
             max_write_bytes: write_bytes.min(usual.max_write_bytes as u64) as usize,

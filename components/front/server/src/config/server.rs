@@ -54,6 +54,8 @@ section! {
         cores: usize = 0;
         /// Threads that serve gRPC.
         grpc_threads: usize = 2;
+        /// Requests of one user that are served at a time, while another user is active; 0 for 32 for each gRPC thread.
+        user_requests: usize = 0;
         /// Largest message that is taken, in bytes, and most bytes of unfinished messages of all clients. Requests are
         /// checked against smaller bounds of their own.
         max_message_bytes: usize = 1 << 30;

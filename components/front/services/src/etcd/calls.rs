@@ -34,7 +34,7 @@ use super::unary::{Call, judge};
 use super::wire::{Messages, Wire, status};
 use crate::access::{Access, claim_connection};
 use crate::activity::{Activity, Report, Source};
-use crate::kv::{Outgoing, Reservation, Reservations, SharedBounds};
+use crate::kv::{Entry, Outgoing, Reservation, Reservations, SharedBounds};
 use crate::port::own_task;
 
 /// A message may be so much larger than the largest write. Such a write then gets etcd's own error.
@@ -228,6 +228,14 @@ impl Service {
         let (kind, bytes) = (C::LABEL.value(), message.len());
         let report = Report { kind, access: &access, source: Source::Etcd, key: &key, bytes, conflict: None };
         let mut running = self.activity.begin(report);
+        // It lasts until the answer is encoded, which is much of a list's work.
+        let (verdict, _turn) = match self.bounds.fairness.enter(access.rights(), request.cost(), bytes) {
+            Entry::Now(turn) => (verdict, turn),
+            Entry::Later(waiter) => {
+                (verdict, Some(running.follow(during(Phase::Queue, Box::pin(waiter.turn()))).await))
+            }
+            Entry::Never(busy) => (verdict.and(Err(Error::of_bound(busy))), None),
+        };
         let answer = match verdict.map(|leases| (leases, self.bounds.admission.admit(message.len()))) {
             Err(refusal) => Err(refusal),
             _ if requires_leader && self.member.is_cut_off() => Err(Error::NoLeader),

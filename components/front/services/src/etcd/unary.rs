@@ -14,6 +14,7 @@ use super::calls::Service;
 use super::json::FromJson;
 use super::needs::Check;
 use crate::access::Access;
+use crate::kv::Cost;
 
 /// A request with one answer.
 pub(super) trait Call: Message + Default + FromJson + 'static {
@@ -38,6 +39,15 @@ pub(super) trait Call: Message + Default + FromJson + 'static {
 
     /// Whether the answer may have any number of keys.
     fn is_list(&self) -> bool;
+
+    fn cost(&self) -> Cost {
+        match Self::LABEL {
+            EtcdCall::KeepAlive => Cost::Free,
+            EtcdCall::Txn | EtcdCall::DeleteRange if self.is_list() => Cost::Range,
+            _ if self.is_list() => Cost::Scan,
+            _ => Cost::Keys,
+        }
+    }
 
     fn serve<'a>(
         self,

@@ -19,6 +19,7 @@ use super::entry::EntryKey;
 use super::header::{WrongCluster, check_cluster, request_header};
 use super::limits::admission::{Admission, Ticket};
 use super::limits::answers::{Answers, Reservation};
+use super::limits::fairness::{Cost, Entry, Fairness, Turn};
 use super::moves::KindCheck;
 use super::raw::needs;
 use super::raw::plan::{Plan, RawRequest, RawResponse, Target};
@@ -38,6 +39,7 @@ pub(super) struct Evaluator {
     pub(super) config: KvConfig,
     pub(super) metrics: Arc<ServerMetrics>,
     pub(super) admission: Arc<Admission>,
+    pub(super) fairness: Arc<Fairness>,
     pub(super) answers: Arc<Answers>,
     pub(super) kind: KindCheck,
     pub(super) activity: Arc<Activity>,
@@ -55,13 +57,15 @@ impl Evaluator {
         activity: Arc<Activity>,
     ) -> Self {
         let ident = store.ident();
+        let admission = Arc::new(Admission::new(&config));
         Self {
             store,
             cluster_id: ident.cluster,
             store_id: ident.store,
             config,
             metrics,
-            admission: Arc::new(Admission::new(&config)),
+            fairness: Arc::new(Fairness::new(&admission, config)),
+            admission,
             answers: Answers::new(config.max_answer_bytes, config.max_single_answer_bytes),
             kind,
             activity,
@@ -86,7 +90,17 @@ impl Evaluator {
         self.check_cluster(request.context())?;
         let deadline = self.deadline(request.context(), left);
         if self.store.kind() == ClusterKind::Raw {
-            self.start(request, deadline, access, wrap, deliver);
+            let is_scan =
+                matches!(C::KIND, RequestType::RawScan | RequestType::RawBatchScan | RequestType::RawChecksum);
+            let cost = if is_scan { Cost::Scan } else { Cost::Keys };
+            match self.fairness.enter(access.rights(), cost, request.write_bytes()) {
+                Entry::Now(turn) => self.start(request, deadline, access, turn, wrap, deliver),
+                Entry::Later(waiter) => {
+                    let (evaluator, access) = (Arc::clone(self), access.clone());
+                    waiter.then(Box::new(move |turn| evaluator.start(request, deadline, &access, turn, wrap, deliver)));
+                }
+                Entry::Never(busy) => deliver(wrap(InFlight::new(self, C::KIND).refuse(&busy)), None),
+            }
             return Ok(());
         }
         // Before the check of the kind, which may decide the kind, or answer for the region.
@@ -100,7 +114,7 @@ impl Evaluator {
         let evaluator = Arc::clone(self);
         let bytes = request.write_bytes();
         let go_on = Responder::new(move |checked| match checked {
-            Ok(true) => evaluator.start(request, deadline, &access, wrap, deliver),
+            Ok(true) => evaluator.start(request, deadline, &access, None, wrap, deliver),
             Ok(false) => {
                 // The drop counts the request, so the metrics have it before the client has the answer.
                 drop(InFlight::new(&evaluator, C::KIND));
@@ -132,6 +146,7 @@ impl Evaluator {
         request: C,
         deadline: Option<types::Instant>,
         access: &Access,
+        turn: Option<Turn>,
         wrap: fn(C::Response) -> T,
         deliver: impl FnOnce(T, Option<Arc<Reservation>>) + Send + 'static,
     ) {
@@ -150,6 +165,7 @@ impl Evaluator {
         let reservation = is_read.then(|| self.answers.reserve());
         let budget = reservation.clone().map(|reservation| reservation as Arc<dyn MemoryBudget>);
         serve(&self.store, Call { header, request, deadline, replica_read, budget }, move |result| {
+            drop(turn);
             // Only the response has the range under which the data were read.
             let result = result.and_then(|response| match (&response, entry) {
                 (Response::Read(read), Some(key)) => key.check(&read.region).map(|()| response),

@@ -66,10 +66,11 @@ impl TikvService {
 
     /// The service's bounds, for another port of the store.
     pub fn bounds(&self) -> SharedBounds {
-        let Evaluator { admission, answers, .. } = &*self.evaluator;
+        let Evaluator { admission, answers, fairness, .. } = &*self.evaluator;
         SharedBounds {
             intake: Arc::clone(&self.intake),
             admission: Arc::clone(admission),
+            fairness: Arc::clone(fairness),
             answers: Arc::clone(answers),
         }
     }

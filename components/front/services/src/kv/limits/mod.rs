@@ -1,9 +1,10 @@
-//! The bounds of the service, in the order in which a request meets them: `intake`, `deadline`, `admission`, `answers`,
-//! `outgoing`.
+//! The bounds of the service, in the order in which a request meets them: `intake`, `deadline`, `fairness`,
+//! `admission`, `answers`, `outgoing`.
 
 pub(super) mod admission;
 pub(super) mod answers;
 pub(super) mod deadline;
+pub(super) mod fairness;
 pub(super) mod intake;
 pub(super) mod outgoing;
 
@@ -13,5 +14,6 @@ use std::sync::Arc;
 pub struct SharedBounds {
     pub(crate) intake: Arc<intake::Intake>,
     pub(crate) admission: Arc<admission::Admission>,
+    pub(crate) fairness: Arc<fairness::Fairness>,
     pub(crate) answers: Arc<answers::Answers>,
 }

@@ -22,6 +22,7 @@ use crate::kv::entry::EntryKey;
 use crate::kv::evaluate::{Evaluator, InFlight};
 use crate::kv::header::{WrongCluster, request_header};
 use crate::kv::limits::answers::Reservation;
+use crate::kv::limits::fairness::Cost;
 
 /// How long a request may wait if its client names no deadline. Without a limit, a silent oracle would hold the request
 /// for ever.
@@ -93,6 +94,7 @@ impl Evaluator {
         deliver: impl FnOnce(Result<Answer, RequestError>, Option<Arc<Reservation>>) + Send + 'static,
     ) {
         if access.rights().is_root() {
+            self.fairness.enter(access.rights(), Cost::Free, 0);
             self.call_layer(access.clone(), request, conditions, |outcome, memory, _| deliver(outcome, memory));
         } else {
             self.call_for_user(access, request, conditions, Box::new(deliver));

@@ -9,6 +9,8 @@ use proto::kvrpcpb::{self, Context, KeyError, Mutation};
 use proto::tikvpb::batch_commands_request::request::Cmd as Command;
 use proto::tikvpb::batch_commands_response::response::Cmd as Reply;
 
+use crate::kv::limits::fairness::Cost;
+
 macro_rules! messages {
     ($($layer:ident, $stream:ident, $label:ident, $response:ident { $field:ident: $form:expr };)*) => {
         /// The request in a command of a stream; `None` if the layer serves no such command.
@@ -97,6 +99,17 @@ pub(super) fn write_bytes(request: &Request) -> usize {
         Request::Command(request) => mvcc::command_bytes(request),
         Request::Group(request) => prost::Message::encoded_len(request),
         _ => 0,
+    }
+}
+
+/// A request that ends a transaction or keeps it alive never waits: others may wait for its locks (J20).
+pub(super) fn cost(request: &Request) -> Cost {
+    match request {
+        Request::Command(command) if command.is_renewal => Cost::Free,
+        Request::Get(_) | Request::BatchGet(_) | Request::Prewrite(_) | Request::Command(_) => Cost::Keys,
+        Request::DeleteRange(_) => Cost::Range,
+        Request::Scan(_) | Request::ScanLock(_) => Cost::Scan,
+        _ => Cost::Free,
     }
 }
 

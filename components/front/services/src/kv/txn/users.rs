@@ -26,6 +26,7 @@ use crate::access::Access;
 use crate::activity::Source;
 use crate::kv::evaluate::{Evaluator, InFlight, refused};
 use crate::kv::limits::answers::Reservation;
+use crate::kv::limits::fairness::{Entry, Turn};
 use crate::kv::moves::ask;
 
 type Deliver = Box<dyn FnOnce(Result<Answer, RequestError>, Option<Arc<Reservation>>) + Send>;
@@ -67,10 +68,24 @@ impl Evaluator {
                     if way == Way::Keyless {
                         return evaluator.end_own_locks(&access, request, conditions).await;
                     }
-                    outcome_of(|deliver| evaluator.call_screened(access, way, request, conditions, deliver)).await
+                    outcome_of(|deliver| evaluator.call_screened(access, way, None, request, conditions, deliver)).await
                 });
             }
-            Ok(way) => self.call_screened(access.clone(), way, request, conditions, deliver),
+            Ok(way) => {
+                match self.fairness.enter(access.rights(), messages::cost(&request), messages::write_bytes(&request)) {
+                    Entry::Now(turn) => self.call_screened(access.clone(), way, turn, request, conditions, deliver),
+                    Entry::Later(waiter) => {
+                        let (evaluator, access) = (Arc::clone(self), access.clone());
+                        waiter.then(Box::new(move |turn| {
+                            evaluator.call_screened(access, way, turn, request, conditions, deliver)
+                        }));
+                    }
+                    Entry::Never(busy) => {
+                        InFlight::new(self, messages::describe(&request).0).fail(&busy);
+                        deliver(Err(busy), None);
+                    }
+                }
+            }
         }
     }
 
@@ -92,6 +107,7 @@ impl Evaluator {
         self: &Arc<Self>,
         access: Access,
         way: Way,
+        turn: Option<Turn>,
         mut request: Request,
         conditions: Conditions,
         deliver: Deliver,
@@ -105,6 +121,7 @@ impl Evaluator {
         let deadline = conditions.deadline;
         let repeat = (way == Way::Reader).then(|| Box::new((request.clone(), conditions.clone())));
         self.call_layer(access, request, conditions, move |mut outcome, reservation, access| {
+            drop(turn);
             let locks = outcome.as_mut().map(|answer| evaluator.screen(access.rights(), answer)).unwrap_or_default();
             if locks.is_empty() {
                 return deliver(outcome, reservation);

@@ -1,0 +1,361 @@
+//! Keeps a busy user from filling a server's queues, while another user is active (J20).
+//!
+//! Each user has two lanes, one for scans and one for all other requests. A lane has a window. Requests beyond it wait
+//! in the lane, in their order. So the requests of another user wait behind one window, and not behind all of them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use rights::Rights;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
+use types::RequestError;
+
+use super::admission::{Admission, Ticket};
+use crate::config::KvConfig;
+
+/// A user counts as active for so long after a request.
+const ACTIVE: Duration = Duration::from_secs(10);
+/// A write counts once more for each so many bytes.
+const BYTES_PER_UNIT: usize = 32 << 10;
+/// A scan counts once for each so much time that the user's last scans have taken, up to a limit.
+const TIME_PER_UNIT: Duration = Duration::from_millis(2);
+const MAX_SCAN_UNITS: u32 = 32;
+/// A write of a range counts so often.
+const RANGE_UNITS: usize = 8;
+/// A running request counts for one to two periods. After that it probably waits for a lock or for a leader, and must
+/// not hold the user's other requests up. The period of scans grows with their time.
+const PERIOD: Duration = Duration::from_millis(250);
+const MAX_PERIOD: Duration = Duration::from_secs(5);
+/// The waiting requests of one lane take one in so many parts of the server's bounds.
+const SHARE_OF_BOUNDS: usize = 8;
+/// From so many users on, the lanes without a request are dropped.
+const MAX_USERS: usize = 4096;
+
+/// What a request may cost.
+#[derive(Clone, Copy)]
+pub(crate) enum Cost {
+    /// It never waits: it ends a transaction, keeps something alive, or waits by itself.
+    Free,
+    /// It is about some keys.
+    Keys,
+    /// It writes, and is about a range.
+    Range,
+    /// It reads a range.
+    Scan,
+}
+
+/// The lanes of all users.
+pub(crate) struct Fairness {
+    admission: Arc<Admission>,
+    config: KvConfig,
+    users: Arc<Mutex<Users>>,
+}
+
+#[derive(Default)]
+struct Users {
+    lanes: BTreeMap<Arc<str>, [Arc<Lane>; 2]>,
+    /// The user of the last request, and its time.
+    last: Option<(Arc<str>, Instant)>,
+    /// The time of the last request of any other user.
+    before: Option<Instant>,
+}
+
+struct Lane {
+    load: Mutex<Load>,
+    /// The first waiting request has this lock.
+    first: tokio::sync::Mutex<()>,
+    freed: Notify,
+}
+
+struct Load {
+    /// The units of the running requests that have begun in this period, and in the one before it.
+    running: [usize; 2],
+    period: u64,
+    period_end: Instant,
+    waiting: usize,
+    waiting_bytes: usize,
+    /// The mean time of the last scans; `None` in the other lane.
+    scan_time: Option<Duration>,
+}
+
+/// A request's place in the window, until it is dropped.
+pub(crate) struct Turn {
+    lane: Arc<Lane>,
+    units: usize,
+    period: u64,
+    began: Instant,
+}
+
+/// A request's place in the queue of its lane, until it is dropped.
+pub(crate) struct Waiter {
+    lane: Arc<Lane>,
+    users: Arc<Mutex<Users>>,
+    user: Arc<str>,
+    window: usize,
+    cost: Cost,
+    bytes: usize,
+    _ticket: Ticket,
+}
+
+/// When a request may begin.
+pub(crate) enum Entry {
+    Now(Option<Turn>),
+    Later(Box<Waiter>),
+    Never(RequestError),
+}
+
+impl Fairness {
+    pub(crate) fn new(admission: &Arc<Admission>, config: KvConfig) -> Self {
+        Self { admission: Arc::clone(admission), config, users: Arc::default() }
+    }
+
+    /// Takes a request that writes so many bytes. Root has no window, but is active like any user.
+    #[inline]
+    pub(crate) fn enter(&self, rights: &Rights, cost: Cost, bytes: usize) -> Entry {
+        match rights.shared_user() {
+            Some(user) => {
+                self.enter_user(user, if rights.is_root() { Cost::Free } else { cost }, bytes, Instant::now())
+            }
+            None => Entry::Now(None),
+        }
+    }
+
+    fn enter_user(&self, user: &Arc<str>, cost: Cost, bytes: usize, now: Instant) -> Entry {
+        let mut users = self.users.lock();
+        users.note(user, now);
+        if matches!(cost, Cost::Free) {
+            return Entry::Now(None);
+        }
+        let is_shared = users.before.is_some_and(|before| now < before + ACTIVE);
+        let lane = users.lane(user, matches!(cost, Cost::Scan), now);
+        drop(users);
+        let window = self.config.user_requests;
+        let mut load = lane.load.lock();
+        if load.waiting == 0
+            && let Some(units) = load.begin(cost, bytes, is_shared.then_some(window), now)
+        {
+            let period = load.period;
+            drop(load);
+            return Entry::Now(Some(Turn { lane, units, period, began: now }));
+        }
+        let has_room = load.waiting < self.config.max_requests / SHARE_OF_BOUNDS
+            && load.waiting_bytes + bytes <= self.config.max_write_bytes / SHARE_OF_BOUNDS;
+        if load.waiting > 0 && !has_room {
+            return Entry::Never(RequestError::ServerIsBusy {
+                reason: "too many requests of this user wait for their turn",
+            });
+        }
+        let ticket = match self.admission.admit(bytes) {
+            Ok(ticket) => ticket,
+            Err(busy) => return Entry::Never(busy),
+        };
+        load.waiting += 1;
+        load.waiting_bytes += bytes;
+        drop(load);
+        let (users, user) = (Arc::clone(&self.users), Arc::clone(user));
+        Entry::Later(Box::new(Waiter { lane, users, user, window, cost, bytes, _ticket: ticket }))
+    }
+}
+
+impl Users {
+    fn note(&mut self, user: &Arc<str>, now: Instant) {
+        match &mut self.last {
+            Some((last, at)) if last == user => *at = now,
+            last => self.before = last.replace((Arc::clone(user), now)).map(|(_, at)| at),
+        }
+    }
+
+    fn has_active_beside(&self, user: &Arc<str>, now: Instant) -> bool {
+        let other = self.last.as_ref().filter(|(last, _)| last != user).map(|(_, at)| *at);
+        other.or(self.before).is_some_and(|at| now < at + ACTIVE)
+    }
+
+    fn lane(&mut self, user: &Arc<str>, is_scan: bool, now: Instant) -> Arc<Lane> {
+        if let Some(lanes) = self.lanes.get(user) {
+            return Arc::clone(&lanes[usize::from(is_scan)]);
+        }
+        if self.lanes.len() >= MAX_USERS {
+            self.lanes.retain(|_, lanes| lanes.iter().any(|lane| Arc::strong_count(lane) > 1));
+        }
+        // The first scans count as long ones.
+        let lanes = [None, Some(MAX_SCAN_UNITS * TIME_PER_UNIT)].map(|scan_time| {
+            let load = Load { running: [0; 2], period: 0, period_end: now, waiting: 0, waiting_bytes: 0, scan_time };
+            Arc::new(Lane { load: Mutex::new(load), first: tokio::sync::Mutex::default(), freed: Notify::new() })
+        });
+        Arc::clone(&self.lanes.entry(Arc::clone(user)).or_insert(lanes)[usize::from(is_scan)])
+    }
+}
+
+impl Load {
+    /// Counts a request, and gives its units, if it fits the window. One that is alone always fits.
+    #[inline]
+    fn begin(&mut self, cost: Cost, bytes: usize, window: Option<usize>, now: Instant) -> Option<usize> {
+        if now >= self.period_end {
+            let length = self.scan_time.map_or(PERIOD, |time| (4 * time).clamp(PERIOD, MAX_PERIOD));
+            let has_skipped = now >= self.period_end + length;
+            self.running = [0, if has_skipped { 0 } else { self.running[0] }];
+            self.period += 1 + u64::from(has_skipped);
+            self.period_end = now + length;
+        }
+        let units = match (self.scan_time, cost) {
+            (Some(time), _) => (time.div_duration_f32(TIME_PER_UNIT) as usize).clamp(1, MAX_SCAN_UNITS as usize),
+            (None, Cost::Range) => RANGE_UNITS + bytes / BYTES_PER_UNIT,
+            (None, _) => 1 + bytes / BYTES_PER_UNIT,
+        };
+        let running = self.running[0] + self.running[1];
+        if running > 0 && window.is_some_and(|window| running + units > window) {
+            return None;
+        }
+        self.running[0] += units;
+        Some(units)
+    }
+}
+
+impl Waiter {
+    pub(crate) async fn turn(self) -> Turn {
+        let lane = &self.lane;
+        let _first = lane.first.lock().await;
+        loop {
+            let now = Instant::now();
+            let window = self.users.lock().has_active_beside(&self.user, now).then_some(self.window);
+            let period_end = {
+                let mut load = lane.load.lock();
+                if let Some(units) = load.begin(self.cost, self.bytes, window, now) {
+                    return Turn { lane: Arc::clone(lane), units, period: load.period, began: now };
+                }
+                load.period_end
+            };
+            let _either_may_give_room = timeout_at(period_end, lane.freed.notified()).await;
+        }
+    }
+
+    /// Waits in a task of the current runtime.
+    pub(crate) fn then(self, go_on: Box<dyn FnOnce(Option<Turn>) + Send>) {
+        tokio::spawn(async move { go_on(Some(self.turn().await)) });
+    }
+}
+
+impl Drop for Waiter {
+    fn drop(&mut self) {
+        let mut load = self.lane.load.lock();
+        load.waiting -= 1;
+        load.waiting_bytes -= self.bytes;
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        let mut load = self.lane.load.lock();
+        let age = (load.period - self.period) as usize;
+        load.running.get_mut(age).into_iter().for_each(|running| *running -= self.units);
+        load.scan_time = load.scan_time.map(|mean| (3 * mean + self.began.elapsed()) / 4);
+        if load.waiting > 0 {
+            self.lane.freed.notify_one();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use futures::FutureExt;
+    use tokio::time::timeout;
+
+    use super::*;
+
+    /// Its requests all come at one moment.
+    struct Server {
+        fairness: Fairness,
+        now: Instant,
+    }
+
+    impl Server {
+        fn at(now: Instant) -> Self {
+            let config = KvConfig { max_requests: 32, ..KvConfig::default() };
+            Self { fairness: Fairness::new(&Arc::new(Admission::new(&config)), config), now }
+        }
+
+        fn enter(&self, user: &str, cost: Cost, bytes: usize) -> Entry {
+            self.fairness.enter_user(&user.into(), cost, bytes, self.now)
+        }
+
+        fn be_active(&self, user: &str) {
+            assert!(matches!(self.enter(user, Cost::Free, 0), Entry::Now(None)));
+        }
+
+        /// Begins requests until one must wait.
+        fn fill(&self, user: &str, cost: Cost, bytes: usize) -> (Vec<Turn>, Option<Box<Waiter>>) {
+            let mut turns = Vec::new();
+            for _ in 0..1000 {
+                match self.enter(user, cost, bytes) {
+                    Entry::Now(turn) => turns.extend(turn),
+                    Entry::Later(waiter) => return (turns, Some(waiter)),
+                    Entry::Never(error) => panic!("{error}"),
+                }
+            }
+            (turns, None)
+        }
+
+        fn window(&self, cost: Cost, bytes: usize) -> usize {
+            self.fill("shop", cost, bytes).0.len()
+        }
+    }
+
+    #[test]
+    fn a_user_has_a_window_only_beside_an_active_user() {
+        let mut server = Server::at(Instant::now());
+        assert_eq!(server.window(Cost::Keys, 0), 1000);
+        server.be_active("blog");
+        assert_eq!([0, 500_000, 8 << 20].map(|bytes| server.window(Cost::Keys, bytes)), [64, 4, 1]);
+        assert_eq!([Cost::Range, Cost::Scan].map(|cost| server.window(cost, 0)), [8, 2]);
+        server.now += ACTIVE;
+        assert_eq!(server.window(Cost::Keys, 0), 1000);
+    }
+
+    #[tokio::test]
+    async fn a_full_lane_holds_up_no_other_lane_and_has_a_bounded_queue() {
+        // No period ends during the test.
+        let server = Server::at(Instant::now() + Duration::from_secs(3600));
+        server.be_active("blog");
+        let (mut turns, first) = server.fill("shop", Cost::Keys, 0);
+        assert_eq!(server.fill("blog", Cost::Keys, 0).0.len(), 64);
+        assert_eq!(server.window(Cost::Scan, 0), 2);
+        server.be_active("shop");
+        let mut first = Box::pin(first.unwrap().turn());
+        assert!((&mut first).now_or_never().is_none());
+        turns.pop();
+        // A new request does not pass one that waits.
+        let others = [(); 3].map(|()| server.enter("shop", Cost::Keys, 0));
+        assert!(others.iter().all(|entry| matches!(entry, Entry::Later(_))));
+        assert!(matches!(server.enter("shop", Cost::Keys, 0), Entry::Never(_)));
+        assert!(first.now_or_never().is_some());
+        drop(others);
+        assert_eq!(server.window(Cost::Keys, 0), 1);
+    }
+
+    #[tokio::test]
+    async fn requests_that_hang_leave_the_window() {
+        let server = Server::at(Instant::now());
+        server.be_active("blog");
+        let (hanging, waiter) = server.fill("shop", Cost::Keys, 0);
+        let _turn = timeout(ACTIVE / 2, waiter.unwrap().turn()).await.unwrap();
+        assert!(server.now.elapsed() >= PERIOD);
+        drop(hanging);
+        assert_eq!(server.window(Cost::Keys, 0), 63);
+    }
+
+    #[test]
+    fn short_scans_widen_the_window_and_long_ones_narrow_it() {
+        // Scans that begin in the future take no time.
+        let mut server = Server::at(Instant::now() + Duration::from_secs(3600));
+        (0..20).for_each(|_| drop(server.enter("shop", Cost::Scan, 0)));
+        server.be_active("blog");
+        assert_eq!(server.window(Cost::Scan, 0), 64);
+        server.now = Instant::now() - Duration::from_secs(1);
+        drop(server.enter("shop", Cost::Scan, 0));
+        assert_eq!(server.window(Cost::Scan, 0), 2);
+    }
+}
