@@ -47,8 +47,13 @@ pub async fn run(
     notes.extend(cluster.gc_state().await.ok().and_then(retention));
     let mut answer = json!(usage);
     answer["exact"] = usage.is_exact(&prefix).into();
-    output
-        .show(&answer, || [prefixes(&usage, output, is_exact), stores(&usage.stores), notes.join("\n")].join("\n\n"))?;
+    let mut parts = vec![prefixes(&usage, output, is_exact)];
+    if !usage.quotas.is_empty() {
+        parts.push(super::auth::quota_table(&usage.quotas, output.keys));
+        notes.push("USED and QUOTA count one replica, with old versions.".to_owned());
+    }
+    parts.extend([stores(&usage.stores), notes.join("\n")]);
+    output.show(&answer, || parts.join("\n\n"))?;
     for store in &usage.missing {
         eprintln!("warning: the figures lack store {}", store.store_id);
     }

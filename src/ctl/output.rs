@@ -6,7 +6,6 @@ use bytes::Bytes;
 use client::admin::{Borders, Whom, read};
 use comfy_table::presets::NOTHING;
 use comfy_table::{CellAlignment, ContentArrangement, Table};
-use indicatif::BinaryBytes;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use types::range::{HexKey, is_unprintable};
@@ -238,7 +237,7 @@ pub fn card(rows: &[(&str, String)]) -> String {
 
 /// An amount of data.
 pub fn bytes(bytes: u64) -> String {
-    BinaryBytes(bytes).to_string()
+    types::units::Size(bytes).to_string()
 }
 
 /// A duration, as exact as people want it.

@@ -7,7 +7,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
     ("Diagnosis", &["status", "health", "top", "slow", "du", "locks", "log-level", "consistency-check"]),
     ("Cluster", &["init", "store", "coordinator", "config", "upgrade", "compact"]),
     ("Regions", &["region", "split", "transfer", "operator", "scheduler", "rule", "snapshots"]),
-    ("Rights", &["user", "role", "auth"]),
+    ("Rights", &["user", "role", "auth", "quota"]),
     ("Backup and recovery", &["backup", "hold", "recover", "etcd"]),
 ];
 

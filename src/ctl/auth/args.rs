@@ -1,4 +1,4 @@
-//! The arguments of `user`, `role` and `auth`.
+//! The arguments of `user`, `role`, `auth` and `quota`.
 
 use clap::Subcommand;
 use rights::Right;
@@ -17,6 +17,11 @@ pub enum RightsCommand {
     /// Turn rights on or off, or show all users and roles.
     #[command(subcommand)]
     Auth(AuthCommand),
+    /// Show, set and remove quotas of space for prefixes.
+    Quota {
+        #[command(subcommand)]
+        command: Option<QuotaCommand>,
+    },
 }
 
 impl RightsCommand {
@@ -24,13 +29,16 @@ impl RightsCommand {
     pub fn is_change(&self) -> bool {
         !matches!(
             self,
-            Self::User(UserCommand::List) | Self::Role(RoleCommand::List) | Self::Auth(AuthCommand::Show { .. })
+            Self::User(UserCommand::List)
+                | Self::Role(RoleCommand::List)
+                | Self::Auth(AuthCommand::Show { .. })
+                | Self::Quota { command: None | Some(QuotaCommand::List) }
         )
     }
 
     /// Whether `--etcd` has a meaning.
     pub fn takes_etcd(&self) -> bool {
-        matches!(self, Self::Role(RoleCommand::Grant { .. } | RoleCommand::Revoke { .. }))
+        matches!(self, Self::Role(RoleCommand::Grant { .. } | RoleCommand::Revoke { .. }) | Self::Quota { .. })
     }
 }
 
@@ -104,6 +112,30 @@ pub enum AuthCommand {
     },
     /// Turn rights off. Users and roles stay.
     Disable,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+pub enum QuotaCommand {
+    /// Show all quotas, and how much of them is used.
+    List,
+    /// Refuse the puts of all clients below a prefix while its keys take this space. This needs no rights and no TLS.
+    Set {
+        /// The beginning of the keys. With --etcd, of the keys of the etcd port.
+        #[arg(long, value_name = "PREFIX")]
+        prefix: String,
+        /// Such as 10GiB. It counts one replica, with old versions.
+        #[arg(value_parser = size)]
+        size: u64,
+    },
+    /// Remove the quota of exactly this prefix.
+    Remove {
+        #[arg(long, value_name = "PREFIX")]
+        prefix: String,
+    },
+}
+
+fn size(text: &str) -> Result<u64, &'static str> {
+    types::units::size(text).ok_or("give a size, such as 10GiB")
 }
 
 fn right(text: &str) -> Result<Right, &'static str> {

@@ -1,4 +1,4 @@
-//! `raftyard ctl user`, `role` and `auth`: the policy of a cluster (J5).
+//! `raftyard ctl user`, `role`, `auth` and `quota`: the policy of a cluster (J5).
 //!
 //! Reading order: `args`, this file, `scope`, `show`, `password`.
 
@@ -11,7 +11,8 @@ use rights::{Change, ChangeError, Key, Right};
 use serde_json::json;
 
 pub use self::args::RightsCommand;
-use self::args::{AuthCommand, RoleCommand, UserCommand};
+use self::args::{AuthCommand, QuotaCommand, RoleCommand, UserCommand};
+pub use self::show::quotas as quota_table;
 use super::confirm::confirm;
 use super::output::{Output, list};
 use super::{AdminClient, CtlArgs, CtlError};
@@ -28,6 +29,7 @@ pub async fn run(
     }
     let state = cluster.auth().await?;
     output.show(&show::object(&state), || match command {
+        RightsCommand::Quota { .. } => show::quotas(&state.quotas, output.keys),
         RightsCommand::User(_) => show::users(&state.policy, output.keys),
         RightsCommand::Role(_) => show::roles(&state.policy, output.keys),
         RightsCommand::Auth(AuthCommand::Show { script: true }) => show::script(&state.policy),
@@ -35,8 +37,10 @@ pub async fn run(
     })
 }
 
-fn changes(command: RightsCommand, Output { keys, is_etcd, .. }: Output) -> Result<Vec<Change>, CtlError> {
-    use RightsCommand::{Auth, Role, User};
+fn changes(command: RightsCommand, output: Output) -> Result<Vec<Change>, CtlError> {
+    use RightsCommand::{Auth, Quota, Role, User};
+    let Output { keys, is_etcd, .. } = output;
+    let stored = |prefix: &str| keys.parse(prefix).map(|prefix| Key(output.stored_key(prefix)));
     Ok(match command {
         User(UserCommand::List) | Role(RoleCommand::List) | Auth(AuthCommand::Show { .. }) => Vec::new(),
         User(UserCommand::Add { user, roles, password_stdin, confine }) => {
@@ -56,6 +60,13 @@ fn changes(command: RightsCommand, Output { keys, is_etcd, .. }: Output) -> Resu
         }
         Role(RoleCommand::Revoke { role, scope }) => {
             scope.parse(keys, is_etcd)?.into_iter().map(|scope| Change::Revoke { role: role.clone(), scope }).collect()
+        }
+        Quota { command: None | Some(QuotaCommand::List) } => Vec::new(),
+        Quota { command: Some(QuotaCommand::Set { prefix, size }) } => {
+            vec![Change::SetQuota { prefix: stored(&prefix)?, bytes: size }]
+        }
+        Quota { command: Some(QuotaCommand::Remove { prefix }) } => {
+            vec![Change::RemoveQuota { prefix: stored(&prefix)? }]
         }
         Auth(AuthCommand::Enable { force }) => vec![Change::Enable { force }],
         Auth(AuthCommand::Disable) => vec![Change::Disable],
@@ -83,6 +94,8 @@ async fn apply(args: &CtlArgs, cluster: &AdminClient, output: Output, changes: &
         return Err(CtlError::LateStores(list(state.late_stores.iter().map(u64::to_string))));
     }
     let answer = json!({ "enabled": state.policy.enabled, "revision": state.policy.revision });
-    output
-        .show(&answer, || format!("done at all stores; rights are {}", if state.policy.enabled { "on" } else { "off" }))
+    output.show(&answer, || match first {
+        Change::SetQuota { .. } | Change::RemoveQuota { .. } => format!("done at all stores: {first}"),
+        _ => format!("done at all stores; rights are {}", if state.policy.enabled { "on" } else { "off" }),
+    })
 }

@@ -1,19 +1,19 @@
 //! A policy as tables, as JSON, and as the script that makes it again.
 
 use client::admin::AuthState;
-use rights::{Grant, Policy, Right, Scope, User};
+use rights::{ETCD_KEYS, Grant, Policy, QuotaUsage, Right, Scope, User};
 use serde_json::{Value, json};
 
 use super::scope::{Flags, arguments};
 use crate::commands::greeting::quoted;
 use crate::ctl::keys::Notation;
-use crate::ctl::output::{card, left, list, table};
+use crate::ctl::output::{bytes, card, left, list, right, table};
 
 const SCRIPT_HEAD: &str = "#!/bin/sh
 # Makes the users and roles again, in a cluster that has none. Arguments such as --pd go to each command.
 set -e";
 
-pub fn object(AuthState { policy, late_stores }: &AuthState) -> Value {
+pub fn object(AuthState { policy, late_stores, quotas }: &AuthState) -> Value {
     let user = |(name, user): (&String, &User)| {
         let confine = user.confine.as_ref().map(|prefix| Notation::Hex.show(&prefix.0));
         json!({ "name": name, "roles": user.roles, "has_password": user.password.is_some(), "confine": confine })
@@ -26,20 +26,51 @@ pub fn object(AuthState { policy, late_stores }: &AuthState) -> Value {
         let grants = Vec::from_iter(arguments(grants, Notation::Hex).into_iter().map(grant));
         json!({ "name": name, "grants": grants })
     };
+    let quota = |QuotaUsage { prefix, quota, used_bytes }: &QuotaUsage| json!({ "prefix": Notation::Hex.show(&prefix.0), "bytes": quota.bytes, "used_bytes": used_bytes, "is_full": quota.is_full });
     json!({
+        "quotas": Vec::from_iter(quotas.iter().map(quota)),
         "enabled": policy.enabled, "revision": policy.revision, "late_stores": late_stores, "spaces": policy.spaces,
         "users": Vec::from_iter(policy.users.iter().map(user)), "roles": Vec::from_iter(policy.roles.iter().map(role)),
     })
 }
 
-pub fn all(AuthState { policy, late_stores }: &AuthState, keys: Notation) -> String {
+pub fn all(AuthState { policy, late_stores, quotas: limits }: &AuthState, keys: Notation) -> String {
     let head = card(&[
         ("rights", if policy.enabled { "on" } else { "off" }.to_owned()),
         ("revision", policy.revision.to_string()),
         ("late stores", list(late_stores.iter().map(u64::to_string))),
         ("spaces of leases", list(policy.spaces.iter().cloned())),
     ]);
-    [head, users(policy, keys), roles(policy, keys)].join("\n\n")
+    let mut parts = vec![head, users(policy, keys), roles(policy, keys)];
+    parts.extend((!limits.is_empty()).then(|| quotas(limits, keys)));
+    parts.join("\n\n")
+}
+
+pub fn quotas(all: &[QuotaUsage], keys: Notation) -> String {
+    let row = |usage: &QuotaUsage| {
+        let QuotaUsage { prefix, quota, used_bytes } = usage;
+        let state = match (quota.is_full, usage.is_near()) {
+            (true, _) => "FULL",
+            (_, true) => "nearly full",
+            _ => "ok",
+        };
+        [
+            right("used", used_bytes.map_or("?".to_owned(), bytes)),
+            right("quota", bytes(quota.bytes)),
+            left("state", state),
+            left("on", words(prefix_flags(&prefix.0, keys)).join(" ")),
+        ]
+    };
+    table(all.iter().map(row), "there is no quota")
+}
+
+fn prefix_flags(stored: &[u8], keys: Notation) -> Flags {
+    let of_etcd = stored.strip_prefix(ETCD_KEYS);
+    of_etcd
+        .map(|_| ("etcd", None))
+        .into_iter()
+        .chain([("prefix", Some(keys.show(of_etcd.unwrap_or(stored))))])
+        .collect()
 }
 
 pub fn users(policy: &Policy, keys: Notation) -> String {
@@ -108,6 +139,9 @@ pub fn script(policy: &Policy) -> String {
     }
     for (name, _) in policy.users.iter().filter(|(_, user)| user.password.is_some()) {
         lines.push(format!(r"printf '%s needs a new password: see raftyard ctl user passwd\n' {}", quoted(name)));
+    }
+    for (prefix, quota) in &policy.quotas {
+        lines.push(command("quota set", prefix_flags(&prefix.0, keys), &[&quota.bytes.to_string()]));
     }
     lines.extend(policy.enabled.then(|| command("auth enable", Vec::new(), &[])));
     lines.join("\n")

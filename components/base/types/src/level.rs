@@ -8,5 +8,7 @@ pub const RIGHTS: u32 = 1;
 pub const REBUILD: u32 = 2;
 /// Each revoke knows tickets, and each leader takes seals (X16).
 pub const TICKETS: u32 = 2;
+/// Each store refuses the puts of a full prefix (J21).
+pub const QUOTAS: u32 = 2;
 /// The level of this program.
 pub const NEWEST: u32 = REBUILD;

@@ -88,6 +88,21 @@ impl Number {
     }
 }
 
+/// Shows bytes for people, such as `1.50 GiB`.
+pub struct Size(pub u64);
+
+impl std::fmt::Display for Size {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self.0.checked_ilog2().unwrap_or(0) / 10 {
+            0 => write!(f, "{} B", self.0),
+            power => {
+                let unit = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"][power as usize - 1];
+                write!(f, "{:.2} {unit}", self.0 as f64 / (1_u64 << (10 * power)) as f64)
+            }
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]

@@ -220,6 +220,9 @@ pub struct StoreNow {
     /// For each bound, the user that holds most of it, if that is 80 % of its share.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub holdings: Vec<rights::Holding>,
+    /// The first quotas that are full or nearly so. Only the coordinator's leader tells them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub quotas: Vec<rights::QuotaUsage>,
     /// An earlier release tells none, and neither does a store that has not opened its data yet.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub vitals: Option<Vitals>,

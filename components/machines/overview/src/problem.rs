@@ -126,6 +126,10 @@ kinds! {
     MembershipDiffers = "roster-differs",
     /// A store has an outdated copy of the users and roles.
     PolicyLate = "policy-late",
+    /// A prefix has used its quota, and takes no puts.
+    QuotaFull = "quota-full",
+    /// A prefix has used 80 % of its quota.
+    QuotaNearlyFull = "quota-nearly-full",
     /// A user holds most of its share of connections, watches or leases.
     ShareUsed = "share-used",
     /// A store lacks the setting for keys that expire, and so gets no replica.
@@ -202,6 +206,8 @@ impl Kind {
                 wrong one. See \"Replicas differ\" in docs/alerts.md.",
             Self::DiskFull | Self::DiskNearlyFull => "Enlarge the disk, or remove other programs' files; `raftyard ctl du` shows \
                 which keys take the space. Delete no file of the data directory.",
+            Self::QuotaFull | Self::QuotaNearlyFull => "Raise the quota with `raftyard ctl quota set`, or let its application \
+                delete keys. Deleted keys count until GC.",
             Self::StoreSilent => "Start it, or repair its network.",
             Self::StoreNotServing => "Wait if it starts or stops; otherwise read its log.",
             Self::ClientsRefused => "Check that the advertised addresses are reachable, and read the servers' logs.",

@@ -85,6 +85,9 @@ pub struct Usage {
     pub locks: u64,
     /// The data directories.
     pub stores: Vec<StoreUsage>,
+    /// The quotas that concern the wanted prefix. Of the stores, only the coordinator's leader tells them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub quotas: Vec<rights::QuotaUsage>,
     /// The stores that have not answered.
     pub missing: Vec<Missing>,
 }
@@ -104,6 +107,7 @@ impl Usage {
             sum.locks = sum.locks.saturating_add(answer.locks);
             sum.truncated |= answer.truncated;
             sum.stores.extend(answer.stores);
+            sum.quotas = if answer.quotas.is_empty() { sum.quotas } else { answer.quotas };
             counted.extend(answer.counted);
         }
         sum.prefixes = prefixes.into_values().collect();

@@ -4,10 +4,13 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use types::KeyRange;
+use types::limits::MAX_KEY_BYTES;
 use types::range::is_unprintable;
+use types::units::Size;
 
 use crate::need::Keys;
 use crate::policy::{DEFAULT_SPACE, Grant, HOLD, Key, MONITOR, Policy, ROOT, Right, SPACES, Scope, User};
+use crate::quota::{MAX_QUOTAS, MIN_QUOTA_BYTES, NamedPrefix};
 use crate::secret::{Password, Secret};
 
 /// The largest record of a policy.
@@ -65,6 +68,13 @@ pub enum Change {
         force: bool,
     },
     Disable,
+    SetQuota {
+        prefix: Key,
+        bytes: u64,
+    },
+    RemoveQuota {
+        prefix: Key,
+    },
 }
 
 /// Why a policy has not changed.
@@ -117,7 +127,7 @@ impl Policy {
         // A full policy can still be turned off.
         if next.enabled == self.enabled && next.encode().len() > MAX_POLICY_BYTES {
             return Err(ChangeError::Invalid(format!(
-                "users and roles would take more than {MAX_POLICY_BYTES} bytes: delete some, or grant wider prefixes"
+                "users, roles and quotas would take more than {MAX_POLICY_BYTES} bytes: delete some, or grant wider prefixes"
             )));
         }
         Ok(next)
@@ -174,11 +184,33 @@ impl Policy {
                 self.users.values_mut().for_each(|user| user.token = None);
             }
             Change::Disable => self.enabled = false,
+            Change::SetQuota { prefix, bytes } => self.set_quota(prefix, bytes)?,
+            Change::RemoveQuota { prefix } => {
+                let missing = format!("{} has no quota: `raftyard ctl quota list` shows all", NamedPrefix(&prefix.0));
+                self.quotas.remove(&prefix).ok_or(ChangeError::Invalid(missing))?;
+            }
         }
         for user in self.users.values_mut().filter(|user| user.password.is_some()) {
             user.token.get_or_insert_with(&mut *random);
         }
         Ok(())
+    }
+
+    fn set_quota(&mut self, prefix: Key, bytes: u64) -> Result<(), ChangeError> {
+        let refusal = if bytes < MIN_QUOTA_BYTES {
+            format!("a quota is at least {}: give a unit, as in 10GiB", Size(MIN_QUOTA_BYTES))
+        } else if !(1..=MAX_KEY_BYTES).contains(&prefix.0.len()) {
+            format!("the prefix of a quota has 1 to {MAX_KEY_BYTES} bytes: give the beginning of the keys")
+        } else if self.quotas.len() >= MAX_QUOTAS && !self.quotas.contains_key(&prefix) {
+            format!("a cluster has at most {MAX_QUOTAS} quotas: remove some, or let one cover a shorter prefix")
+        } else {
+            let quota = self.quotas.entry(prefix).or_default();
+            // A larger quota takes puts at once. The next measurement may end that again.
+            quota.is_full &= bytes <= quota.bytes;
+            quota.bytes = bytes;
+            return Ok(());
+        };
+        Err(ChangeError::Invalid(refusal))
     }
 
     fn user(&mut self, name: String) -> Result<&mut User, ChangeError> {
@@ -257,6 +289,10 @@ impl fmt::Display for Change {
             Self::Enable { force: false } => f.write_str("turn rights on"),
             Self::Enable { force: true } => f.write_str("turn rights on by force"),
             Self::Disable => f.write_str("turn rights off"),
+            Self::SetQuota { prefix, bytes } => {
+                write!(f, "set the quota of {} to {}", NamedPrefix(&prefix.0), Size(*bytes))
+            }
+            Self::RemoveQuota { prefix } => write!(f, "remove the quota of {}", NamedPrefix(&prefix.0)),
         }
     }
 }

@@ -4,19 +4,20 @@
 //! [`Need`].
 //!
 //! Invariants:
-//! - While rights are off, only a read-only mark or a missing certificate refuses a request.
+//! - While rights are off, only a read-only mark, a missing certificate or a quota refuses a request.
 //! - A range is allowed as a whole, or refused (J11).
 //! - No `Debug` and no `Display` of this crate shows a secret.
 //!
 //! This crate must never read a clock or draw a random number.
 //!
-//! Reading order: `need`, `secret`, `policy`, `change`, `caller`, `ranges`, `rules`, `refusal`; then `shares`
-//! and `quota`.
+//! Reading order: `need`, `secret`, `policy`, `change`, `caller`, `ranges`, `quota`, `rules`, `refusal`,
+//! `shares`.
 
 mod caller;
 mod change;
 mod need;
 mod policy;
+mod quota;
 mod ranges;
 mod refusal;
 mod rules;
@@ -30,6 +31,7 @@ pub use self::policy::{
     DEFAULT_SPACE, ETCD_KEYS, Grant, HOLD, Key, MONITOR, Policy, ROOT, Right, SPACES, Scope, User, etcd_range,
     named_space_of,
 };
+pub use self::quota::{FullPrefixes, MAX_QUOTAS, MIN_QUOTA_BYTES, NamedPrefix, QUOTA_EXCEEDED, Quota, QuotaUsage};
 pub use self::refusal::{DENIED, Refusal};
 pub use self::rules::{Rights, Rules};
 pub use self::secret::{Password, Secret};

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use types::{KeyRange, successor};
 
 use crate::need::Keys;
+use crate::quota::Quota;
 use crate::secret::{Password, Secret};
 
 /// The built-in role that may do everything.
@@ -39,6 +40,9 @@ pub struct Policy {
     pub spaces: BTreeSet<String>,
     /// The prefix of the default space. `None` in a raw cluster, which has no closed ranges.
     pub lease_prefix: Option<String>,
+    /// By stored prefix (J21).
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub quotas: BTreeMap<Key, Quota>,
 }
 
 /// A user. Its name is the common name of its certificate, or the name of its login.

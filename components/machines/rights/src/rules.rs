@@ -8,6 +8,7 @@ use types::KeyRange;
 use crate::caller::{Caller, Identity, Port};
 use crate::need::{Keys, Need};
 use crate::policy::{HOLD, MONITOR, Policy, ROOT, Right, Scope};
+use crate::quota::FullPrefixes;
 use crate::ranges::Ranges;
 use crate::refusal::Refusal;
 
@@ -15,6 +16,7 @@ use crate::refusal::Refusal;
 #[derive(Default)]
 pub struct Rules {
     policy: Arc<Policy>,
+    full: FullPrefixes,
     /// Each is made at the user's first request: many users may share a large role.
     users: BTreeMap<String, OnceLock<Arc<Granted>>>,
 }
@@ -52,7 +54,13 @@ enum Holder {
 impl Rules {
     /// Takes little time, however many grants the policy has.
     pub fn new(policy: Policy) -> Self {
-        Self { users: policy.users.keys().map(|name| (name.clone(), OnceLock::new())).collect(), policy: policy.into() }
+        let users = policy.users.keys().map(|name| (name.clone(), OnceLock::new())).collect();
+        Self { users, full: FullPrefixes::of(&policy), policy: policy.into() }
+    }
+
+    /// The prefixes that have used their quotas (J21).
+    pub fn full_prefixes(&self) -> &FullPrefixes {
+        &self.full
     }
 
     /// The policy.

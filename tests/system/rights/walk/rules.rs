@@ -58,7 +58,8 @@ const MAIN: Table = &[
     (User, "rpc /raftyard.", "txn.Layers/Hello coordinator.Coordinator/GetLayout"),
     (Unmarked, "rpc /raftyard.", "coordinator.Coordinator/DecideKind"),
     (Hold, "rpc /raftyard.", "feed.Feed/Hold"),
-    (Root, "rpc /raftyard.", "backup.Exports/Import cluster.Cluster/Ask coordinator.Witness/Testify
+    (Root, "rpc /raftyard.", "backup.Exports/Import cluster.Cluster/Ask cluster.Policies/Measure
+        coordinator.Witness/Testify
         coordinator.Coordinator/ConfirmBootstrap coordinator.Coordinator/AdvanceHistory
         transport.StoreTransport/Exchange transport.SnapshotTransport/Send"),
     // Its answer has the secrets of all users (J6).

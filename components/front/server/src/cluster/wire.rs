@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use proto::cluster::cluster_client::ClusterClient;
 use proto::cluster::cluster_server::{Cluster, ClusterServer};
 use proto::cluster::policies_client::PoliciesClient;
-use proto::cluster::{Answer, PolicyCopy, Question};
+use proto::cluster::{Answer, PolicyCopy, PrefixSizes, Prefixes, Question};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 use types::RequestError;
@@ -53,6 +53,14 @@ impl GrpcWire {
     pub(super) async fn compare(&self, address: &str, own: PolicyCopy) -> Result<PolicyCopy, Status> {
         let channel = self.channel(address).await.map_err(|error| Status::unavailable(error.to_string()))?;
         let answer = PoliciesClient::new(channel.clone()).compare(own).await?;
+        self.keep(address.to_owned(), channel);
+        Ok(answer.into_inner())
+    }
+
+    /// Asks a store about the prefixes that have quotas (J21).
+    pub(super) async fn measure(&self, address: &str, prefixes: Prefixes) -> Result<PrefixSizes, Status> {
+        let channel = self.channel(address).await.map_err(|error| Status::unavailable(error.to_string()))?;
+        let answer = PoliciesClient::new(channel.clone()).measure(prefixes).await?;
         self.keep(address.to_owned(), channel);
         Ok(answer.into_inner())
     }

@@ -376,6 +376,7 @@ async fn start(
     }
     local.set(&handle);
     hosted.attach(&handle);
+    policy.attach(&handle);
     // After the store has asked the others for the policy, and before its ports serve clients (J18).
     policy.note_membership(&handle);
     // Before the store works: the first snapshot may already take keys away from a region.
@@ -407,6 +408,7 @@ async fn start(
         config.kv_config(),
         Arc::clone(&metrics),
         Arc::clone(&activity),
+        judge.clone(),
     );
     handle.attach_slow_log(activity.slow_log());
     services.bridge.report_to(&activity);

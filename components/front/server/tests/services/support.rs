@@ -196,7 +196,8 @@ impl TestStore {
         let splits = Splits::new(self.handle.clone(), SplitRequests::default(), None, observe::discard_logger());
         let metrics = Arc::new(ServerMetrics::new(&Registry::new(), StoreId(STORE)));
         let activity = Activity::new(0, Arc::new(MonotonicClock::new()), observe::discard_logger());
-        let service = TikvService::new(self.handle.clone(), splits, None, KvConfig::default(), metrics, activity);
+        let service =
+            TikvService::new(self.handle.clone(), splits, None, KvConfig::default(), metrics, activity, judge());
         let (listener, address) = listen().await;
         let server = Server::builder().add_routes(service.add_to(Routes::default(), Some(forwarder)));
         tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
@@ -274,7 +275,7 @@ async fn serve(
     handle.attach_split_ids(Arc::new(ids));
     let splits = Splits::new(handle.clone(), SplitRequests::default(), None, observe::discard_logger());
     let activity = Activity::new(0, Arc::new(MonotonicClock::new()), observe::discard_logger());
-    let service = TikvService::new(handle.clone(), splits.clone(), transactions, kv, metrics, activity);
+    let service = TikvService::new(handle.clone(), splits.clone(), transactions, kv, metrics, activity, judge());
     let config = serde_json::json!({ "raftstore": { "pollers": 1 } });
     let source =
         Arc::new(StoreStatus::new(handle.clone(), registry.clone(), differing, config, "8.5.6", 1_700_000_000));
@@ -327,4 +328,8 @@ pub fn kind(error: &Option<Box<errorpb::Error>>) -> &'static str {
         () if error.mismatch_peer_id.is_some() => "mismatch_peer_id",
         () => "message",
     }
+}
+
+fn judge() -> services::access::Judge {
+    services::access::Judge::new(net::Security::default(), observe::discard_logger())
 }

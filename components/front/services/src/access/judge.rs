@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use axum::http::{Method, Uri};
 use net::Security;
 use parking_lot::{Mutex, RwLock};
-use rights::{Caller, Holding, Need, Policy, Port, Refusal, Rights, Rules, Shares};
+use rights::{Caller, Holding, Key, Need, Policy, Port, QuotaUsage, Refusal, Rights, Rules, Shares};
 use slog::Logger;
 use tokio::sync::watch;
 use types::StoreId;
@@ -26,6 +26,10 @@ struct Parts {
     generation: AtomicU64,
     /// Whether changes of the policy reach this process (J18).
     is_member: AtomicBool,
+    /// Whether the policy has a full prefix, so that a put needs no lock while it has none.
+    has_full_prefix: AtomicBool,
+    /// The bytes of the prefixes with quotas. Only the coordinator's leader has them.
+    used_bytes: Mutex<BTreeMap<Key, u64>>,
     removed_stores: RwLock<BTreeSet<StoreId>>,
     installed: Mutex<Instant>,
     security: Security,
@@ -45,6 +49,8 @@ impl Judge {
             rules: watch::Sender::default(),
             generation: AtomicU64::new(0),
             is_member: AtomicBool::new(false),
+            has_full_prefix: AtomicBool::new(false),
+            used_bytes: Mutex::default(),
             removed_stores: RwLock::default(),
             installed: Mutex::new(Instant::now()),
             security,
@@ -61,6 +67,7 @@ impl Judge {
         // Both change under the channel's lock, so that `access` reads a pair that belongs together.
         self.0.rules.send_modify(|rules| {
             *rules = Arc::new(Rules::new(policy));
+            self.0.has_full_prefix.store(!rules.full_prefixes().is_empty(), Ordering::Release);
             self.0.generation.fetch_add(1, Ordering::Release);
         });
     }
@@ -88,6 +95,27 @@ impl Judge {
     /// The present policy.
     pub fn rules(&self) -> Arc<Rules> {
         self.0.rules.borrow().clone()
+    }
+
+    /// The same, but only while a prefix has used its quota (J21).
+    #[inline]
+    pub(crate) fn rules_with_full_prefix(&self) -> Option<Arc<Rules>> {
+        self.0.has_full_prefix.load(Ordering::Acquire).then(|| self.rules())
+    }
+
+    /// Takes the last measurement of the prefixes with quotas. It is empty if another store measures them.
+    pub fn set_used_bytes(&self, used_bytes: BTreeMap<Key, u64>) {
+        *self.0.used_bytes.lock() = used_bytes;
+    }
+
+    /// All quotas. Only the coordinator's leader knows how much of them is used.
+    pub fn quotas(&self) -> Vec<QuotaUsage> {
+        let rules = self.rules();
+        let used = self.0.used_bytes.lock();
+        let quotas = rules.policy().quotas.iter();
+        quotas
+            .map(|(prefix, &quota)| QuotaUsage { prefix: prefix.clone(), quota, used_bytes: used.get(prefix).copied() })
+            .collect()
     }
 
     /// Tells of each new policy.

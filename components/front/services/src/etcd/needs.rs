@@ -6,7 +6,7 @@ use etcd::{Error, WatchJudge, stored_key};
 use futures::future::BoxFuture;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::request_op::Request;
-use rights::{Keys, Need, Refusal, etcd_range};
+use rights::{Keys, Need, Refusal, Rules, etcd_range};
 use tonic::Code;
 
 use crate::access::Access;
@@ -60,11 +60,13 @@ pub(super) struct Check<'a> {
     access: &'a Access,
     /// The leases that the message uses. To judge them takes a read, which is left to `owners`.
     pub(super) leases: Vec<i64>,
+    /// The policy, while one of its prefixes is full.
+    pub(super) quotas: Option<Arc<Rules>>,
 }
 
 impl<'a> Check<'a> {
     pub(super) fn new(access: &'a Access) -> Self {
-        Self { access, leases: Vec::new() }
+        Self { access, leases: Vec::new(), quotas: None }
     }
 
     pub(super) fn need(&self, need: Need<'_>) -> Result<(), Error> {
@@ -108,7 +110,14 @@ impl<'a> Check<'a> {
     /// `ignore_value` shows no value, and `ignore_lease` attaches no key. So they need no more than a plain put.
     pub(super) fn put(&mut self, put: &pb::PutRequest) -> Result<(), Error> {
         self.lease(put.lease);
-        if put.prev_kv { self.swap(&put.key, &[]) } else { self.write(&put.key, &[]) }
+        if put.prev_kv { self.swap(&put.key, &[]) } else { self.write(&put.key, &[]) }?;
+        self.room(&[&put.key])
+    }
+
+    /// For a put of the key that has these parts (J21).
+    pub(super) fn room(&self, key: &[&[u8]]) -> Result<(), Error> {
+        let Some(rules) = &self.quotas else { return Ok(()) };
+        rules.full_prefixes().judge(&stored_key(&key.concat())).map_err(Error::Exhausted)
     }
 
     pub(super) fn delete(&self, delete: &pb::DeleteRangeRequest) -> Result<(), Error> {
@@ -134,7 +143,8 @@ impl<'a> Check<'a> {
     }
 
     pub(super) fn compete(&self, name: &[u8]) -> Result<(), Error> {
-        self.swap(&[name, b"/"].concat(), &[name, b"0"].concat())
+        self.swap(&[name, b"/"].concat(), &[name, b"0"].concat())?;
+        self.room(&[name, b"/"])
     }
 }
 

@@ -13,7 +13,7 @@ use rights::{Change, Key, Need, Scope};
 use super::calls::Service;
 use super::json::FromJson;
 use super::needs::Check;
-use crate::access::Access;
+use crate::access::{Access, Judge};
 use crate::kv::Cost;
 
 /// A request with one answer.
@@ -142,7 +142,7 @@ calls! { |request, check, access, budget, member, front, owners, auth|
     CampaignRequest -> Candidate, Txn, owners.enlist(access, request), at Some(&request.name),
         needs check.lease(request.lease).compete(&request.name);
     ProclaimRequest -> pb::HeaderResponse, Txn, front.proclaim(request), at request.leader.as_ref().map(|own| &own.key),
-        needs request.leader.iter().try_for_each(|own| check.lease(own.lease).swap(&own.key, &[]));
+        needs request.leader.iter().try_for_each(|own| check.lease(own.lease).swap(&own.key, &[]).and_then(|()| check.room(&[&own.key])));
     LeaderRequest -> pb::LeaderResponse, Range, front.leader(request.name, budget), at Some(&request.name),
         needs check.observe(&request.name);
     ResignRequest -> pb::HeaderResponse, Txn, front.resign(request.leader),
@@ -189,8 +189,10 @@ pub(super) fn judge(access: &mut Access, request: &impl Call) -> Result<Vec<i64>
         Check::new(access).need(access.need_of_call())?;
     }
     let mut check = Check::new(access);
-    if !access.rights().is_root() {
+    check.quotas = access.issuer().and_then(Judge::rules_with_full_prefix);
+    let is_root = access.rights().is_root();
+    if !is_root || check.quotas.is_some() {
         request.judge(&mut check)?;
     }
-    Ok(check.leases)
+    Ok(if is_root { Vec::new() } else { check.leases })
 }

@@ -21,10 +21,11 @@ use super::limits::admission::{Admission, Ticket};
 use super::limits::answers::{Answers, Reservation};
 use super::limits::fairness::{Cost, Entry, Fairness, Turn};
 use super::moves::KindCheck;
+use super::quotas;
 use super::raw::needs;
 use super::raw::plan::{Plan, RawRequest, RawResponse, Target};
 use super::txn::Transactions;
-use crate::access::Access;
+use crate::access::{Access, Judge};
 use crate::activity::{Activity, Report, Source};
 use crate::config::KvConfig;
 
@@ -42,6 +43,8 @@ pub(super) struct Evaluator {
     pub(super) fairness: Arc<Fairness>,
     pub(super) answers: Arc<Answers>,
     pub(super) kind: KindCheck,
+    /// Has the quotas, which also hold at a port without a guard.
+    pub(super) judge: Judge,
     pub(super) activity: Arc<Activity>,
     /// `None` in a store that was raw at its start.
     pub(super) transactions: Option<Transactions>,
@@ -55,6 +58,7 @@ impl Evaluator {
         config: KvConfig,
         metrics: Arc<ServerMetrics>,
         activity: Arc<Activity>,
+        judge: Judge,
     ) -> Self {
         let ident = store.ident();
         let admission = Arc::new(Admission::new(&config));
@@ -68,6 +72,7 @@ impl Evaluator {
             admission,
             answers: Answers::new(config.max_answer_bytes, config.max_single_answer_bytes),
             kind,
+            judge,
             activity,
             transactions,
         }
@@ -249,6 +254,11 @@ impl Evaluator {
         let entry = if let Request::Read(query) = &plan.request { EntryKey::of(query) } else { None };
         if !is_root {
             needs::judge(access, &mut plan.request).map_err(refused)?;
+        }
+        if let Request::Write(command) = &plan.request
+            && let Some(rules) = self.judge.rules_with_full_prefix()
+        {
+            quotas::judge_raw(&rules, command)?;
         }
         Ok((header, plan, entry, ticket))
     }

@@ -1,5 +1,6 @@
 //! What takes a store's space. A walk reads the state engine directly, and so wakes no region.
 
+pub mod quotas;
 mod walk;
 mod walker;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rights::{Change, ChangeError, Policy};
+use rights::{Change, ChangeError, Policy, QuotaUsage};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -23,6 +23,9 @@ pub struct AuthState {
     pub policy: Policy,
     /// The stores that have not confirmed it. They may still enforce an earlier one.
     pub late_stores: Vec<u64>,
+    /// Its quotas, with their last measurements.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub quotas: Vec<QuotaUsage>,
 }
 
 impl AdminClient {
@@ -65,7 +68,7 @@ impl AdminClient {
     async fn at_auth(&self, method: Method, path: &str, body: Option<Value>) -> Result<Value, AskError> {
         match self.with_timeout(self.timeout.max(MIN_TIMEOUT)).at_pd(method, path, body).await {
             Err(AskError::Stranger { .. } | AskError::Refused { status: 404, .. }) => {
-                let sentence = "users and roles need a coordinator inside the stores, and this release at all of them: \
+                let sentence = "users, roles and quotas need a coordinator inside the stores, and this release at all of them: \
                                 see `raftyard ctl coordinator move-in` and `raftyard ctl upgrade`";
                 Err(AskError::Refused { who: Whom::Pd, status: 501, message: sentence.to_owned() })
             }

@@ -1,14 +1,30 @@
-//! Users at the end of their shares.
+//! Users at the end of their shares, and prefixes at the end of their quotas.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rights::Holding;
+use rights::{Holding, NamedPrefix, QuotaUsage};
+use types::units::Size;
 
-use super::{Kind, Problem, name};
+use super::{Kind, NAMED, Problem, capital, name};
 use crate::poll::Poll;
 
 pub(super) fn find(poll: &Poll) -> Vec<Problem> {
-    shares(poll)
+    shares(poll).into_iter().chain(quotas(poll)).collect()
+}
+
+fn quotas(poll: &Poll) -> impl Iterator<Item = Problem> {
+    // A former leader may still tell its last measurement.
+    let told = poll.probes.answers.values().filter(|now| !now.quotas.is_empty()).max_by_key(|now| now.policy_revision);
+    told.into_iter().flat_map(|now| &now.quotas).take(NAMED).map(|QuotaUsage { prefix, quota, used_bytes }| {
+        let keys = capital(&NamedPrefix(&prefix.0).to_string());
+        let (used, size) = (Size(used_bytes.unwrap_or(0)), Size(quota.bytes));
+        match quota.is_full {
+            true => {
+                Problem::new(Kind::QuotaFull, format!("{keys} takes no puts: it has {used}, and its quota is {size}."))
+            }
+            false => Problem::new(Kind::QuotaNearlyFull, format!("{keys} has {used} of its quota of {size}.")),
+        }
+    })
 }
 
 fn shares(poll: &Poll) -> Vec<Problem> {

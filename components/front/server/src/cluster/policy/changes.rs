@@ -14,8 +14,8 @@ use axum::{Json, Router};
 use client::admin::{AUTH_PATH, AuthState};
 use futures::future::join_all;
 use metadata::{CoordinatorError, PolicyRecord, PolicyStamp, View};
-use proto::cluster::PolicyCopy;
 use proto::cluster::policies_server::Policies;
+use proto::cluster::{PolicyCopy, PrefixSizes, Prefixes};
 use rights::{Change, ChangeError, Need, Policy};
 use serde_json::json;
 use services::access::{Access, random_secret};
@@ -40,7 +40,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// Makes the changes of the policy, while this store leads the coordinator. Clones are the same.
 #[derive(Clone)]
 pub(crate) struct Changes {
-    keeper: PolicyKeeper,
+    pub(super) keeper: PolicyKeeper,
     bridge: Bridge,
     lease_prefix: String,
     /// Held from the reading of the policy to the write of the next one.
@@ -79,10 +79,38 @@ impl Changes {
     pub(crate) async fn follow_record(self) {
         loop {
             sleep(INTERVAL).await;
-            if self.keeper.hosted.leader().is_some_and(|leader| Some(leader.store) == self.keeper.id()) {
+            if self.leads() {
                 let _the_next_turn_repeats_it = self.reconcile().await;
             }
         }
+    }
+
+    pub(super) fn leads(&self) -> bool {
+        self.keeper.hosted.leader().is_some_and(|leader| Some(leader.store) == self.keeper.id())
+    }
+
+    /// Makes a change of the leader's own, and spreads it. An error is the cause in words.
+    pub(super) async fn amend(&self, change: impl FnOnce(&mut Policy)) -> Result<(), String> {
+        let turn = self.turn.lock().await;
+        let no_record = || "the coordinator does not take the record".to_owned();
+        let recorded = self.reconcile().await.map_err(|_| no_record())?;
+        let system_version = self.keeper.hosted.membership_list().ok_or_else(no_record)?.system.epoch.version;
+        // Before the first change of a system region, any store may have the newest copy (J6).
+        if self.keeper.copy().stamp.system_version != system_version {
+            self.ask_all(&recorded).await.map_err(|error| error.to_string())?;
+        }
+        let mut next = self.keeper.judge.rules().policy().clone();
+        change(&mut next);
+        next.revision += 1;
+        let record =
+            PolicyRecord { stamp: PolicyStamp { system_version, revision: next.revision }, bytes: next.encode() };
+        if !self.write(record.clone()).await.map_err(|error| error.to_string())? {
+            return Err(no_record());
+        }
+        self.keeper.take(record).map_err(|status| status.message().to_owned())?;
+        drop(turn);
+        self.spread(&recorded, SHOW_TIMEOUT).await;
+        Ok(())
     }
 
     /// Gives the newer one of record and copy to both. The record is the older one only after a recovery.
@@ -126,10 +154,17 @@ impl Changes {
         join_all(visits).await.into_iter().collect()
     }
 
+    async fn ask_all(&self, recorded: &Recorded) -> Result<Vec<PolicyCopy>, ChangeError> {
+        let lacks = |store, cause| format!("this change needs all stores, so repair or remove store {store}: {cause}");
+        let answers = self.spread(recorded, CHANGE_TIMEOUT).await.into_iter();
+        answers.map(|(store, answer)| answer.map_err(|cause| ChangeError::Invalid(lacks(store, cause)))).collect()
+    }
+
     async fn state(&self, recorded: &Recorded, limit: Duration) -> Json<AuthState> {
         let answers = if self.keeper.has_policy() { self.spread(recorded, limit).await } else { BTreeMap::new() };
         let late_stores = answers.iter().filter(|(_, answer)| answer.is_err()).map(|(store, _)| store.0).collect();
-        Json(AuthState { policy: self.keeper.judge.rules().policy().clone().without_secrets(), late_stores })
+        let policy = self.keeper.judge.rules().policy().clone().without_secrets();
+        Json(AuthState { policy, late_stores, quotas: self.keeper.judge.quotas() })
     }
 
     /// The policy after a change; `None` if the change has no effect.
@@ -138,14 +173,13 @@ impl Changes {
         if recorded.level < level::RIGHTS && !self.keeper.has_policy() {
             return Err(invalid("an earlier release would ignore rights: run `raftyard ctl upgrade finish` first"));
         }
+        if recorded.level < level::QUOTAS && matches!(change, Change::SetQuota { .. }) {
+            return Err(invalid("an earlier release would ignore quotas: run `raftyard ctl upgrade finish` first"));
+        }
         let mut answers = Vec::new();
         // Before the first change of a system region, any store may have the newest copy (J6).
         if matches!(change, Change::Enable { .. }) || self.keeper.copy().stamp.system_version != version {
-            for (store, answer) in self.spread(recorded, CHANGE_TIMEOUT).await {
-                answers.push(answer.map_err(|cause| {
-                    invalid(&format!("this change needs all stores, so repair or remove store {store}: {cause}"))
-                })?);
-            }
+            answers = self.ask_all(recorded).await?;
         }
         let rules = self.keeper.judge.rules();
         let present = rules.policy();
@@ -218,6 +252,10 @@ impl Policies for Changes {
             return Err(Status::new(if is_on { Code::PermissionDenied } else { Code::FailedPrecondition }, sentence));
         }
         self.keeper.answer(request.into_inner()).await.map(tonic::Response::new)
+    }
+
+    async fn measure(&self, request: tonic::Request<Prefixes>) -> Result<tonic::Response<PrefixSizes>, Status> {
+        self.keeper.sizes(request.into_inner()).await.map(tonic::Response::new)
     }
 }
 

@@ -1,4 +1,5 @@
-//! A store's copy of the policy, and its way between the stores (J6). `changes` has the work of the leader.
+//! A store's copy of the policy, and its way between the stores (J6). `changes` and `quotas` have the leader's
+//! work.
 //!
 //! Invariants:
 //! - Only the coordinator's record makes a new policy. Of two copies, the one with the higher stamp wins.
@@ -6,9 +7,10 @@
 //! - A store without a copy asks for one too: it may have lost its file, or been removed before the first user came.
 
 mod changes;
+mod quotas;
 
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use client::PdClient;
@@ -45,6 +47,8 @@ const MAX_STRANGERS: usize = 8;
 pub(crate) struct PolicyKeeper {
     hosted: Hosted,
     judge: Judge,
+    /// From its opening on.
+    store: Arc<OnceLock<StoreHandle>>,
     wire: GrpcWire,
     data_dir: PathBuf,
     store_names: Vec<String>,
@@ -82,6 +86,7 @@ impl PolicyKeeper {
         Ok(Self {
             hosted: hosted.clone(),
             judge: parts.judge.clone(),
+            store: Arc::default(),
             wire: GrpcWire::new(parts.security.clone()),
             data_dir,
             store_names: parts.config.security.cert_server_cn.clone(),
@@ -92,6 +97,10 @@ impl PolicyKeeper {
             copy: Arc::new(Mutex::new(copy)),
             logger: parts.logger.clone(),
         })
+    }
+
+    pub(crate) fn attach(&self, store: &StoreHandle) {
+        self.store.get_or_init(|| store.clone());
     }
 
     fn copy(&self) -> PolicyRecord {

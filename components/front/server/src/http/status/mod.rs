@@ -254,6 +254,12 @@ async fn status(State(source): Source, Extension(judge): Extension<Judge>, uri: 
     if !holdings.is_empty() {
         status["holdings"] = json!(holdings);
     }
+    let mut quotas = judge.quotas();
+    quotas.retain(|usage| usage.used_bytes.is_some() && usage.is_near());
+    quotas.sort_by_key(|usage| !usage.quota.is_full);
+    if !quotas.is_empty() {
+        status["quotas"] = json!(quotas[..quotas.len().min(MAX_IDS)]);
+    }
     if let Some(vitals) = (uri.query() == Some("vitals")).then(|| source.vitals()).flatten() {
         status["vitals"] = json!(vitals);
         status["unix_ms"] = SystemWallClock.unix_ms().into();

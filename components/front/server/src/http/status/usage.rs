@@ -8,10 +8,12 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::routing::get;
-use axum::{Json, Router};
+use axum::{Extension, Json, Router};
 use client::admin::AdminClient;
+use overview::usage::Usage;
 use serde::Deserialize;
 use serde_json::json;
+use services::access::Judge;
 use services::usage::{WalkError, Walker, measure};
 use store::StoreHandle;
 
@@ -40,7 +42,11 @@ struct Wanted {
     cluster: bool,
 }
 
-async fn show(State(sources): State<Arc<Sources>>, wanted: Result<Query<Wanted>, QueryRejection>) -> Answer {
+async fn show(
+    State(sources): State<Arc<Sources>>,
+    Extension(judge): Extension<Judge>,
+    wanted: Result<Query<Wanted>, QueryRejection>,
+) -> Answer {
     let Wanted { prefix, exact, cluster } = wanted?.0;
     let prefix = from_hex(&prefix)?;
     if cluster {
@@ -51,8 +57,11 @@ async fn show(State(sources): State<Arc<Sources>>, wanted: Result<Query<Wanted>,
     let Some((store, data_dir)) = sources.own.clone() else {
         return Err(refuse(StatusCode::NOT_FOUND, "this process holds no keys: add ?cluster=true"));
     };
+    let mut quotas = judge.quotas();
+    let concerns = |own: &[u8]| own.starts_with(&prefix) || prefix.starts_with(own);
+    quotas.retain(|usage| usage.used_bytes.is_some() && concerns(&usage.prefix.0));
     match sources.walker.run(move |pace| measure(&store, &data_dir, &prefix, exact, pace)).await {
-        Ok(usage) => Ok(Json(json!(usage))),
+        Ok(usage) => Ok(Json(json!(Usage { quotas, ..usage }))),
         Err(busy @ WalkError::Busy) => Err(refuse(StatusCode::CONFLICT, busy)),
         Err(error) => Err(refuse(StatusCode::INTERNAL_SERVER_ERROR, error)),
     }

@@ -12,9 +12,9 @@ use store::MemoryBudget;
 use types::{ClusterKind, Instant, RequestError, RequestHeader, Responder};
 
 use super::attachment::{Submission, Transactions};
-use super::messages;
 use super::outcome::for_client;
 use super::range_deletes::delete_range;
+use super::{messages, needs};
 use crate::access::Access;
 use crate::activity::{Report, Source};
 use crate::config::RangeDeletes;
@@ -23,6 +23,7 @@ use crate::kv::evaluate::{Evaluator, InFlight};
 use crate::kv::header::{WrongCluster, request_header};
 use crate::kv::limits::answers::Reservation;
 use crate::kv::limits::fairness::Cost;
+use crate::kv::quotas;
 
 /// How long a request may wait if its client names no deadline. Without a limit, a silent oracle would hold the request
 /// for ever.
@@ -93,12 +94,35 @@ impl Evaluator {
         conditions: Conditions,
         deliver: impl FnOnce(Result<Answer, RequestError>, Option<Arc<Reservation>>) + Send + 'static,
     ) {
-        if access.rights().is_root() {
-            self.fairness.enter(access.rights(), Cost::Free, 0);
-            self.call_layer(access.clone(), request, conditions, |outcome, memory, _| deliver(outcome, memory));
-        } else {
-            self.call_for_user(access, request, conditions, Box::new(deliver));
+        if !access.rights().is_root() {
+            return self.call_for_user(access, request, conditions, Box::new(deliver));
         }
+        self.fairness.enter(access.rights(), Cost::Free, 0);
+        match self.over_quota(&request, &conditions) {
+            Some(outcome) => deliver(outcome, None),
+            None => self.call_layer(access.clone(), request, conditions, |outcome, memory, _| deliver(outcome, memory)),
+        }
+    }
+
+    /// The outcome of a request that a full prefix does not take (J21).
+    #[inline]
+    pub(super) fn over_quota(
+        self: &Arc<Self>,
+        request: &Request,
+        conditions: &Conditions,
+    ) -> Option<Result<Answer, RequestError>> {
+        let rules = self.judge.rules_with_full_prefix()?;
+        // A store has judged its own client already. A repeated prewrite may belong to a committed transaction (J12).
+        if matches!(conditions.source, Source::Inner) || needs::may_repeat_prewrite(&self.judge, request) {
+            return None;
+        }
+        let outcome = quotas::refusal(&rules, request)?;
+        outcome
+            .as_ref()
+            .err()
+            .into_iter()
+            .for_each(|error| InFlight::new(self, messages::describe(request).0).fail(error));
+        Some(outcome)
     }
 
     /// Starts a call of the layer. `deliver` gets its outcome once, with the reservation of an answer that may be

@@ -49,7 +49,14 @@ impl Evaluator {
         deliver: Deliver,
     ) {
         let is_open = self.store().kind() == ClusterKind::Open;
-        match needs::judge(access, &mut request, conditions.is_from_tikv) {
+        let verdict = needs::judge(access, &mut request, conditions.is_from_tikv);
+        // After the rights: only a writer of the prefix learns of its quota.
+        if verdict.is_ok()
+            && let Some(outcome) = self.over_quota(&request, &conditions)
+        {
+            return deliver(outcome, None);
+        }
+        match verdict {
             Err(refusal) => {
                 let error = if conditions.is_from_tikv {
                     needs::refusal_for_tikv(access, &request, refusal)

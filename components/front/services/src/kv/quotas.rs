@@ -1,0 +1,47 @@
+//! Which requests of the main port a full prefix refuses (J21).
+
+use mvcc::{Answer, Request};
+use proto::kvrpcpb::{Mutation, Op};
+use proto::log::{Command, command, operation};
+use proto::txn::CommandResponse;
+use rights::Rules;
+use types::RequestError;
+
+/// Judges a raw write.
+pub(super) fn judge_raw(rules: &Rules, command: &Command) -> Result<(), RequestError> {
+    let put = |key: &[u8]| rules.full_prefixes().judge(key).map_err(|reason| RequestError::Invalid { reason });
+    match &command.kind {
+        Some(command::Kind::Write(batch)) => batch.operations.iter().try_for_each(|operation| match &operation.kind {
+            Some(operation::Kind::Put(pair)) => put(&pair.key),
+            _ => Ok(()),
+        }),
+        Some(command::Kind::CompareAndSwap(swap)) if swap.value.is_some() => put(&swap.key),
+        Some(command::Kind::Timed(timed)) => timed.write.iter().try_for_each(|command| judge_raw(rules, command)),
+        _ => Ok(()),
+    }
+}
+
+/// The outcome of a client's request that is not served; `None` for one that passes.
+pub(super) fn refusal(rules: &Rules, request: &Request) -> Option<Result<Answer, RequestError>> {
+    let judge = |key: &[u8]| {
+        // A renewal or a revoke rewrites the countdown of its lease.
+        let is_countdown = || rules.policy().split_record(key).is_some_and(|(_, rest)| rest.starts_with(b"r/"));
+        rules.full_prefixes().judge(key).err().filter(|_| !is_countdown())
+    };
+    let judge_puts = |mutations: &[Mutation]| {
+        mutations.iter().filter(|it| matches!(it.op(), Op::Put | Op::Insert)).find_map(|put| judge(&put.key))
+    };
+    match request {
+        Request::Prewrite(prewrite) => {
+            judge_puts(&prewrite.mutations).map(|reason| Err(RequestError::Invalid { reason }))
+        }
+        Request::Command(command) if !command.is_renewal => {
+            let mut keys = command.keys.iter().chain(command.ranges.iter().map(|range| &range.start_key));
+            let may_put = judge_puts(&command.mutations).is_some()
+                || command.mutations.is_empty() && keys.any(|key| judge(key).is_some());
+            // The client then runs the command as a transaction, whose prewrite names its puts (J13).
+            may_put.then(|| Ok(Answer::Command(CommandResponse::default())))
+        }
+        _ => None,
+    }
+}
