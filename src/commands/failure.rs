@@ -77,7 +77,9 @@ impl From<NodeError> for Failure {
             NodeError::Config(ConfigError::Read { ref source, .. }) if may_pass(source) => {
                 Self::failed(&error, error.code())
             }
-            NodeError::Config(_) | NodeError::Copy { .. } => Self::configuration(&error, error.code()),
+            NodeError::Config(_) | NodeError::Copy { .. } | NodeError::OpenPorts => {
+                Self::configuration(&error, error.code())
+            }
             _ => Self::failed(&error, error.code()),
         }
     }

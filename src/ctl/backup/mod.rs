@@ -10,6 +10,7 @@ mod progress;
 mod regions;
 mod sink;
 mod time;
+mod users;
 
 use std::io::{self, IsTerminal};
 use std::path::Path;
@@ -33,6 +34,7 @@ use self::input::Input;
 use self::plan::{Census, Speed};
 use self::regions::ClusterRegions;
 pub use self::sink::{mark_export_at_sigterm, mark_failed_export};
+use self::users::Saved;
 use super::args::{CtlArgs, CtlCommand};
 use super::confirm::confirm;
 use super::data;
@@ -190,7 +192,7 @@ impl Bulk<'_> {
         let backup = backup::create(&cluster, id, &*folder, &options, new_run()).await?;
         drop(options);
         tell_if_empty(self.admin, &cluster, &backup.header().range, backup.contents()).await;
-        let (answer, text) = self.describe("made and verified", &backup);
+        let (answer, text) = self.describe("made and verified", &backup).await?;
         output.show(&answer, || text)
     }
 
@@ -201,7 +203,7 @@ impl Bulk<'_> {
         let compared = if against_cluster { Some(self.compare(&*folder, at).await?) } else { None };
         let newest = Backup::open(&*folder).await?;
         newest.verify(Some(&progress::listener())).await?;
-        let (mut answer, mut text) = self.describe("verified", &newest);
+        let (mut answer, mut text) = self.describe("verified", &newest).await?;
         if newest.folder().name() != folder.name() {
             let mut all = vec![answer.clone()];
             for generation in backup::list(&*folder).await?.iter().rev().filter(|one| !one.is_unfinished()) {
@@ -211,7 +213,7 @@ impl Bulk<'_> {
                 if inner.name() != newest.folder().name() {
                     let older = Backup::open(&*inner).await?;
                     older.verify(Some(&progress::listener())).await?;
-                    let (fields, card) = self.describe("verified", &older);
+                    let (fields, card) = self.describe("verified", &older).await?;
                     all.insert(0, fields);
                     text = format!("{card}\n\n{text}");
                 }
@@ -234,7 +236,7 @@ impl Bulk<'_> {
     }
 
     async fn restore(&self, args: &RestoreArgs) -> Result<(), CtlError> {
-        let RestoreArgs { ref folder, ref range, replace, at, rate, workers } = *args;
+        let RestoreArgs { ref folder, ref range, replace, at, rate, workers, no_users } = *args;
         if replace {
             range.refuse_empty_keys()?;
         }
@@ -254,6 +256,10 @@ impl Bulk<'_> {
         // Before the first write: only root may split, so another user's restore would stop halfway.
         super::check_right(self.args, self.admin.auth()).await?;
         let Connected { cluster, output, .. } = self.connect(backup.header().kind).await?;
+        // With --no-users, a damaged file of users must not keep the keys from being restored.
+        let saved = Saved::of(&backup).await.or_else(|error| if no_users { Ok(Saved::default()) } else { Err(error) });
+        let saved = saved.inspect_err(|_| hints::tell("--no-users restores only the keys"))?;
+        let mut users = users::Restore::plan(self.admin, saved, &range, !no_users).await?;
         if let Some(warning) = clock_warning(at, cluster.timestamp().await?) {
             hints::tell(&warning);
         }
@@ -270,6 +276,7 @@ impl Bulk<'_> {
                 &format!("The backup replaces all data of cluster {id} in the range {keys}{moment}."),
             )?;
         }
+        users.before_data().await;
         let options = RestoreOptions {
             is_leased: etcd_client.and_then(|_| etcd_port::leased_keys(&range)),
             range: range.clone(),
@@ -286,7 +293,10 @@ impl Bulk<'_> {
             etcd_port::reset(self.admin, client, id).await?;
         }
         tell_if_empty(self.admin, &cluster, &range, contents).await;
+        let users = users.after_data().await;
+        hints::tell(&users);
         let mut answer = self.amounts(contents);
+        answer["users"] = users.into();
         answer["start_key"] = json!(HexKey(&range.start).to_string());
         answer["end_key"] = json!(HexKey(&range.end).to_string());
         answer["timestamp"] = json!(at.map(Timestamp::get));
@@ -416,7 +426,8 @@ impl Bulk<'_> {
             self.transactions.get_or_init(|| client.clone());
         }
         let output = self.output.of(pd.cluster_id().0);
-        let cluster = ClusterAccess::new(Arc::new(ClusterRegions::new(pd.clone(), timeout)), transactions);
+        let cluster =
+            ClusterAccess::new(Arc::new(ClusterRegions::new(pd.clone(), self.admin.clone(), timeout)), transactions);
         Ok(Connected { cluster, output, was_open })
     }
 
@@ -434,7 +445,8 @@ impl Bulk<'_> {
     }
 
     /// The answer for programs, and the one for people.
-    fn describe(&self, done: &str, backup: &Backup<'_>) -> (Value, String) {
+    async fn describe(&self, done: &str, backup: &Backup<'_>) -> Result<(Value, String), BackupError> {
+        let users = Saved::of(backup).await?.summary();
         let folder = backup.folder();
         let header = backup.header();
         let mut answer = self.amounts(backup.contents());
@@ -447,6 +459,7 @@ impl Bulk<'_> {
             ("timestamp", json!(header.timestamp.map(Timestamp::get))),
             ("stored_bytes", json!(backup.stored_bytes())),
             ("changes", json!(backup.changes())),
+            ("users", json!(users)),
             ("span", json!(backup.span().as_ref().map(span_fields))),
         ] {
             answer[name] = value;
@@ -465,7 +478,8 @@ impl Bulk<'_> {
         if let Some(span) = backup.span().filter(|span| span.start() < span.end()) {
             rows.extend([("changes", backup.changes().to_string()), ("restores", span_text(&span))]);
         }
-        (answer, card(&rows))
+        rows.extend(users.map(|users| ("users", users)));
+        Ok((answer, card(&rows)))
     }
 }
 

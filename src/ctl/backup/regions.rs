@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use backup::{Batch, Failure, Pair, Regions, Served};
 use bytes::Bytes;
+use client::admin::AdminClient;
 use client::{ClientConfig, ClientError, PdClient, RawClient};
 use futures::future::BoxFuture;
 use proto::backup::{Export, Page};
@@ -24,6 +25,7 @@ const SCATTER_PAUSE: Duration = Duration::from_millis(20);
 
 pub struct ClusterRegions {
     pd: PdClient,
+    admin: AdminClient,
     client: RawClient,
     clock: MonotonicClock,
     page_pairs: AtomicU32,
@@ -31,7 +33,7 @@ pub struct ClusterRegions {
 
 impl ClusterRegions {
     /// Each request may take `timeout`, with its repeats.
-    pub fn new(pd: PdClient, timeout: Duration) -> Self {
+    pub fn new(pd: PdClient, admin: AdminClient, timeout: Duration) -> Self {
         let config = ClientConfig {
             request_timeout: timeout,
             // A large write to a busy store takes its time, and each unknown outcome costs a split.
@@ -41,7 +43,7 @@ impl ClusterRegions {
         };
         let client = RawClient::new(pd.clone(), config);
         let page_pairs = AtomicU32::new(FIRST_PAGE_PAIRS);
-        Self { pd, client, clock: MonotonicClock::new(), page_pairs }
+        Self { pd, admin, client, clock: MonotonicClock::new(), page_pairs }
     }
 
     async fn page(&self, family: ColumnFamily, range: KeyRange) -> Result<(Vec<Pair>, Option<KeyRange>), ClientError> {
@@ -73,6 +75,11 @@ fn failure(error: ClientError) -> Failure {
 impl Regions for ClusterRegions {
     fn range_at(&self, key: Bytes) -> Served<'_, KeyRange> {
         Box::pin(async move { self.client.region_range(key).await.map_err(failure) })
+    }
+
+    fn users<'a>(&'a self, range: &'a KeyRange) -> Served<'a, Option<String>> {
+        let unread = |error| Failure::NotServed(format!("the users and roles cannot be read: {error}"));
+        Box::pin(async move { super::users::to_save(&self.admin, range).await.map_err(unread) })
     }
 
     fn export(&self, key: Bytes, export: Export) -> Served<'_, (KeyRange, Page)> {

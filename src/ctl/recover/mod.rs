@@ -173,6 +173,11 @@ fn next_steps(recovery: &Recovery, keys: Notation) -> Vec<String> {
             recovery.stores_to_add
         ));
     }
+    if recovery.coordinator.is_some() {
+        lines.push(hint(
+            "Deleted users and revoked rights may be back, and new ones lost: check `raftyard ctl auth show`.",
+        ));
+    }
     // Not for the newest replicas: they are usually newer than any backup.
     let damaged: Vec<&LostRange> = recovery.lost.iter().filter(|lost| lost.source.loss > Loss::Newest).collect();
     if !damaged.is_empty() {

@@ -105,6 +105,11 @@ pub trait Regions: Send + Sync {
         Box::pin(async {})
     }
 
+    /// What a backup of a range keeps about the cluster's users and roles (J23).
+    fn users<'a>(&'a self, _range: &'a KeyRange) -> Served<'a, Option<String>> {
+        Box::pin(async { Ok(None) })
+    }
+
     /// This moment, by a monotonic clock.
     fn now(&self) -> Instant;
 

@@ -22,6 +22,7 @@ use crate::meter::{Meter, OnProgress, Pace, Stage};
 use crate::notes::{Notes, cannot_go_on, is_unfinished, of_earlier_run};
 use crate::reader::Backup;
 use crate::source::{Beginning, Scanned, Source};
+use crate::users;
 
 /// The bytes of keys and values that a backup reads in a second, unless its options say otherwise.
 pub const DEFAULT_RATE: u64 = 32 << 20;
@@ -132,6 +133,8 @@ pub(crate) async fn write_base<'a>(
     let pace = Pace::new(&*cluster.regions, options.rate)?;
     let workers = chunk::workers(options.workers)?;
     let progress = options.progress.as_ref();
+    // First: a failure here must not cost the whole copy.
+    let saved_users = cluster.regions.users(&options.range).await?;
     let mut rest = KeySet::default();
     rest.insert(&range);
     earlier.iter().flat_map(|work| &work.entries).for_each(|entry| rest.remove(&entry.range));
@@ -184,6 +187,9 @@ pub(crate) async fn write_base<'a>(
     let backup = Backup::of(folder, Manifest::decode(&text).map_err(|fault| fault.at(folder, manifest::FILE))?);
     // Each chunk was read back, but some of them hours ago.
     backup.check_sizes(&backup.entries(&backup.header().range)).await?;
+    if let Some(text) = &saved_users {
+        users::write(folder, backup.header().id, text).await?;
+    }
     // Last: a backup exists when its manifest does (K4).
     folder.put(manifest::FILE, text).await.map_err(|error| failed(folder, manifest::FILE, &error))?;
     if let Some(notes) = copy.notes {

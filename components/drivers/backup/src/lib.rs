@@ -14,9 +14,9 @@
 //!
 //! This crate must never open a file or a socket, read a clock or start a thread.
 //!
-//! Reading order: `buffers`, `chunk`, `frame`, `manifest`, `segment`, `lineage`, `generation`, `reader`; then
-//! `cluster`, `source`, `create`, `notes`, `chain`, `follow`; then `loader`, `replay`, `sort`, `leased`, `restore`;
-//! then `transfer` and `text`.
+//! Reading order: `buffers`, `chunk`, `frame`, `manifest`, `segment`, `lineage`, `generation`, `users`,
+//! `reader`; then `cluster`, `source`, `create`, `notes`, `chain`, `follow`; then `loader`, `replay`, `sort`, `leased`,
+//! `restore`; then `transfer` and `text`.
 
 mod buffers;
 mod chain;
@@ -47,6 +47,7 @@ mod source;
 mod tests;
 mod text;
 mod transfer;
+mod users;
 
 pub use buffers::Buffers;
 pub use chunk::WORKERS;

@@ -71,6 +71,15 @@ impl<'a> Backup<'a> {
         Self { root, child: None, manifest, segments: Vec::new(), before_recovery: None, buffers }
     }
 
+    /// What the backup says about the users and roles at its start; `None` if it says nothing.
+    ///
+    /// # Errors
+    /// `Damaged`, `Key`, or `Io`.
+    #[doc(hidden)]
+    pub async fn users(&self) -> Result<Option<String>> {
+        crate::users::read(self.folder(), self.header().id).await
+    }
+
     pub(crate) fn manifest(&self) -> &Manifest {
         &self.manifest
     }

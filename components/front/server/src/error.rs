@@ -98,6 +98,12 @@ pub enum NodeError {
     /// The store's copy of the users and roles cannot be used.
     #[error("{0}; copy this file from another store of the cluster")]
     Policy(#[from] PolicyFileError),
+    /// Rights would end in silence (J22).
+    #[error(
+        "rights are on, and without TLS each machine that reaches the main port or the status port would be root: start with \
+         --certs-dir, or listen only on loopback"
+    )]
+    OpenPorts,
     /// The data directory belongs to another cluster.
     #[error(
         "{data_dir} belongs to cluster {found}, the coordinator serves cluster {expected}: \
@@ -177,6 +183,7 @@ impl NodeError {
             Self::Copy { .. } => HostedError::COPY,
             Self::Damaged(error) => error.code(),
             Self::Rebuilds => ErrorCode("RY-SERVER-016"),
+            Self::OpenPorts => ErrorCode("RY-SERVER-017"),
         }
     }
 

@@ -223,6 +223,9 @@ pub struct StoreNow {
     /// The first quotas that are full or nearly so. Only the coordinator's leader tells them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub quotas: Vec<rights::QuotaUsage>,
+    /// Only a store with rights on and without TLS tells it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub open_ports: Option<OpenPorts>,
     /// An earlier release tells none, and neither does a store that has not opened its data yet.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub vitals: Option<Vitals>,
@@ -250,6 +253,18 @@ pub struct StoreNow {
     /// with TTL.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expiry: Option<Expiry>,
+}
+
+/// Who reaches the ports of a store at which each caller is root, although rights are on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum OpenPorts {
+    /// Only the store's own machine.
+    Loopback,
+    /// Other machines too, and an operator has accepted that.
+    Forced,
+    /// Other machines too.
+    Exposed,
 }
 
 /// What a store cannot read.

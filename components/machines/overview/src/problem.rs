@@ -124,6 +124,8 @@ kinds! {
     NotIsolated = "not-isolated",
     /// A server's membership list lacks stores of the coordinator's records.
     MembershipDiffers = "roster-differs",
+    /// Rights are on, and other machines reach a port at which each caller is root.
+    RightsUnenforced = "rights-unenforced",
     /// A store has an outdated copy of the users and roles.
     PolicyLate = "policy-late",
     /// A prefix has used its quota, and takes no puts.
@@ -208,6 +210,8 @@ impl Kind {
                 which keys take the space. Delete no file of the data directory.",
             Self::QuotaFull | Self::QuotaNearlyFull => "Raise the quota with `raftyard ctl quota set`, or let its application \
                 delete keys. Deleted keys count until GC.",
+            Self::RightsUnenforced => "Start all servers with --certs-dir. If a firewall protects these ports, accept them with \
+                `raftyard ctl auth enable --force`.",
             Self::StoreSilent => "Start it, or repair its network.",
             Self::StoreNotServing => "Wait if it starts or stops; otherwise read its log.",
             Self::ClientsRefused => "Check that the advertised addresses are reachable, and read the servers' logs.",
@@ -309,6 +313,7 @@ pub(crate) fn notices(poll: &Poll) -> Vec<String> {
         .chain(watches::notice(poll))
         .chain(watches::lag(poll))
         .chain(expiry::notice(poll))
+        .chain(rights::notice(poll))
         .chain(poll.upgrade.as_ref().and_then(Upgrade::reminder))
         .collect()
 }

@@ -68,6 +68,10 @@ pub enum Change {
         force: bool,
     },
     Disable,
+    /// Gives the users, roles and spaces of a backup to a cluster that has no users and no roles (J23).
+    Restore {
+        saved: Box<Policy>,
+    },
     SetQuota {
         prefix: Key,
         bytes: u64,
@@ -184,6 +188,7 @@ impl Policy {
                 self.users.values_mut().for_each(|user| user.token = None);
             }
             Change::Disable => self.enabled = false,
+            Change::Restore { saved } => self.restore(*saved, random)?,
             Change::SetQuota { prefix, bytes } => self.set_quota(prefix, bytes)?,
             Change::RemoveQuota { prefix } => {
                 let missing = format!("{} has no quota: `raftyard ctl quota list` shows all", NamedPrefix(&prefix.0));
@@ -194,6 +199,23 @@ impl Policy {
             user.token.get_or_insert_with(&mut *random);
         }
         Ok(())
+    }
+
+    /// Each part passes the checks of its own change, because a backup may have been edited.
+    fn restore(&mut self, saved: Policy, random: &mut dyn FnMut() -> Secret) -> Result<(), ChangeError> {
+        if !self.users.is_empty() || !self.roles.is_empty() {
+            return Err(ChangeError::Invalid("the cluster has users or roles already: delete them first".into()));
+        }
+        saved.spaces.into_iter().try_for_each(|space| self.admit(&Scope::Leases(space)))?;
+        for (role, mut grants) in saved.roles {
+            self.add_role(role.clone())?;
+            grants.iter().try_for_each(|grant| self.admit(&grant.scope))?;
+            grants.sort();
+            self.roles.insert(role, grants);
+        }
+        saved.users.into_iter().try_for_each(|(user, User { roles, password, confine, .. })| {
+            self.apply(Change::AddUser { user, password, roles: roles.into_iter().collect(), confine }, random)
+        })
     }
 
     fn set_quota(&mut self, prefix: Key, bytes: u64) -> Result<(), ChangeError> {
@@ -292,6 +314,7 @@ impl fmt::Display for Change {
             Self::SetQuota { prefix, bytes } => {
                 write!(f, "set the quota of {} to {}", NamedPrefix(&prefix.0), Size(*bytes))
             }
+            Self::Restore { saved } => write!(f, "restore {} users and {} roles", saved.users.len(), saved.roles.len()),
             Self::RemoveQuota { prefix } => write!(f, "remove the quota of {}", NamedPrefix(&prefix.0)),
         }
     }

@@ -40,6 +40,10 @@ pub struct Policy {
     pub spaces: BTreeSet<String>,
     /// The prefix of the default space. `None` in a raw cluster, which has no closed ranges.
     pub lease_prefix: Option<String>,
+    /// Whether rights were turned on by force, although other machines reached a port without TLS (J22). Release 0.4
+    /// has not noted that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub allows_open_ports: Option<bool>,
     /// By stored prefix (J21).
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub quotas: BTreeMap<Key, Quota>,
@@ -161,6 +165,13 @@ impl Policy {
             user.token = None;
             user.password = user.password.take().map(|_| Password::default());
         }
+        self
+    }
+
+    /// The policy for a backup (J23). A token is as good as its password, and an enabling makes new ones anyway.
+    #[must_use]
+    pub fn without_tokens(mut self) -> Self {
+        self.users.values_mut().for_each(|user| user.token = None);
         self
     }
 

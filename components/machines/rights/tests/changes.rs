@@ -69,7 +69,7 @@ impl Facts {
                 role != HOLD && (add_role || !is_new)
             }
             Change::Revoke { role, scope } => self.grants.remove(&(role, scope)).is_some(),
-            Change::SetQuota { .. } | Change::RemoveQuota { .. } => unreachable!(),
+            Change::Restore { .. } | Change::SetQuota { .. } | Change::RemoveQuota { .. } => unreachable!(),
             Change::Enable { .. } | Change::Disable => {
                 self.is_on = change != Change::Disable;
                 true

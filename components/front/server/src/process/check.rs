@@ -1,6 +1,7 @@
 //! What a start needs of the machine: ports, files and directories. Looked at without a start, and without a change.
 
 use std::io;
+use std::net::ToSocketAddrs;
 use std::path::Path;
 
 use metadata::PolicyRecord;
@@ -43,6 +44,13 @@ impl<'a> Place<'a> {
             NodeRole::Coordinator => of!(config.coordinator),
         }
     }
+
+    /// Whether only this machine reaches the main port and the status port. A name without an address is left to the
+    /// listener's error.
+    fn is_loopback(&self) -> bool {
+        let mut addresses = [self.addr, self.status_addr].into_iter().flat_map(|own| own.to_socket_addrs()).flatten();
+        addresses.all(|address| address.ip().to_canonical().is_loopback())
+    }
 }
 
 /// Everything that a start with this configuration would fail at here and now. The start itself uses the same
@@ -53,8 +61,12 @@ impl<'a> Place<'a> {
 pub fn start(config: &Config, role: NodeRole) -> Vec<NodeError> {
     let Place { data_dir, addr, advertised, status_addr, .. } = Place::of(config, role);
     let security = config.security.open(advertised, &discard_logger());
+    // Certificates that cannot be read are one problem, and not also a port without TLS.
     let usable = security.clone().unwrap_or_default();
-    let data = self::data_dir(data_dir, role).and_then(|()| policy(data_dir, &usable));
+    let data = self::data_dir(data_dir, role).and_then(|()| match policy(&Place::of(config, role), &usable) {
+        Err(NodeError::OpenPorts) if security.is_err() => Ok(()),
+        policy => policy.map(drop),
+    });
     let mut problems = Vec::from_iter(security.err().map(NodeError::from).into_iter().chain(data.err()));
     if !is_running(data_dir) {
         let etcd = Some(config.etcd.addr.as_str()).filter(|_| role == NodeRole::Store && config.etcd.is_on());
@@ -92,11 +104,14 @@ pub(super) fn data_dir(path: &Path, role: NodeRole) -> Result<(), NodeError> {
 /// Reads the store's copy of the policy. With rights on, the other stores must take its certificate for a store (J2).
 ///
 /// # Errors
-/// `Policy`, `Security`.
-pub(super) fn policy(data_dir: &Path, security: &Security) -> Result<Option<(PolicyRecord, Policy)>, NodeError> {
-    let policy = crate::data_dir::policy::read(data_dir)?;
-    if policy.as_ref().is_some_and(|(_, policy)| policy.enabled) {
+/// `Policy`, `Security`, `OpenPorts`.
+pub(super) fn policy(place: &Place<'_>, security: &Security) -> Result<Option<(PolicyRecord, Policy)>, NodeError> {
+    let policy = crate::data_dir::policy::read(place.data_dir)?;
+    if let Some((_, policy)) = policy.as_ref().filter(|(_, policy)| policy.enabled) {
         security.check_store_name()?;
+        if policy.allows_open_ports == Some(false) && !security.is_encrypted() && !place.is_loopback() {
+            return Err(NodeError::OpenPorts);
+        }
     }
     Ok(policy)
 }

@@ -65,7 +65,7 @@ impl Opening {
         let security = config.security.open(place.advertised, logger)?;
         security.show_in(registry, None);
         check::data_dir(place.data_dir, role)?;
-        let (record, policy) = check::policy(place.data_dir, &security)?.unzip();
+        let (record, policy) = check::policy(&place, &security)?.unzip();
         let (listener, address) = listen(place.addr, place.advertised).await?;
         let (status_listener, status_address) = listen(place.status_addr, &place.advertised_status).await?;
         let is_local = |port: &TcpListener| port.local_addr().is_ok_and(|own| own.ip().to_canonical().is_loopback());
@@ -82,8 +82,15 @@ impl Opening {
         let guard = Guard::new([place.addr, place.status_addr, &address, &status_address]);
         let status = StatusPort::new(starting.clone(), Router::new(), guard.clone());
         let judge = Judge::new(security.clone(), logger.clone());
+        judge.set_loopback(is_loopback);
         // Before any port answers (J6).
         if let Some(policy) = policy {
+            if policy.enabled && !security.is_encrypted() {
+                warn!(
+                    logger,
+                    "rights are on, but this server has no TLS: each caller of its main port and its status port is root"
+                );
+            }
             judge.install(policy);
         }
         runtime.serve("status", status.clone().serve(status_listener, judge.clone(), logger.clone()), &logger);

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use axum::http::{Method, Uri};
 use net::Security;
+use overview::answers::OpenPorts;
 use parking_lot::{Mutex, RwLock};
 use rights::{Caller, Holding, Key, Need, Policy, Port, QuotaUsage, Refusal, Rights, Rules, Shares};
 use slog::Logger;
@@ -26,6 +27,8 @@ struct Parts {
     generation: AtomicU64,
     /// Whether changes of the policy reach this process (J18).
     is_member: AtomicBool,
+    /// Whether only this machine reaches the main port and the status port.
+    is_loopback: AtomicBool,
     /// Whether the policy has a full prefix, so that a put needs no lock while it has none.
     has_full_prefix: AtomicBool,
     /// The bytes of the prefixes with quotas. Only the coordinator's leader has them.
@@ -49,6 +52,7 @@ impl Judge {
             rules: watch::Sender::default(),
             generation: AtomicU64::new(0),
             is_member: AtomicBool::new(false),
+            is_loopback: AtomicBool::new(false),
             has_full_prefix: AtomicBool::new(false),
             used_bytes: Mutex::default(),
             removed_stores: RwLock::default(),
@@ -80,6 +84,21 @@ impl Judge {
             // Open streams are then judged again.
             self.0.generation.fetch_add(is_new.into(), Ordering::Release);
             is_new
+        })
+    }
+
+    /// Says whether only this machine reaches the main port and the status port.
+    pub fn set_loopback(&self, is_loopback: bool) {
+        self.0.is_loopback.store(is_loopback, Ordering::Relaxed);
+    }
+
+    /// `None` unless rights are on, and those two ports have no TLS (J22).
+    pub fn open_ports(&self) -> Option<OpenPorts> {
+        let Policy { enabled, allows_open_ports, .. } = *self.rules().policy();
+        (enabled && !self.0.security.is_encrypted()).then(|| match allows_open_ports {
+            _ if self.0.is_loopback.load(Ordering::Relaxed) => OpenPorts::Loopback,
+            Some(true) => OpenPorts::Forced,
+            _ => OpenPorts::Exposed,
         })
     }
 

@@ -150,6 +150,11 @@ impl Access {
         }
     }
 
+    /// Notes that the caller reads the hashes of all passwords.
+    pub fn audit_reading(&self) {
+        self.0.iter().for_each(|admitted| admitted.judge.audit().command(admitted, "GET with hashes"));
+    }
+
     /// Notes a change of the policy.
     pub fn audit_change(&self, change: &dyn Display) {
         self.0.iter().for_each(|admitted| admitted.judge.audit().change(admitted, change));

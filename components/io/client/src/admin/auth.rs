@@ -37,6 +37,22 @@ impl AdminClient {
         read(Whom::Pd, self.at_auth(Method::Get, AUTH_PATH, None).await?)
     }
 
+    /// The policy with the hashes of its passwords, for a backup (J23). A leader of release 0.4 gives empty hashes.
+    ///
+    /// # Errors
+    /// See [`pd`](Self::pd).
+    pub async fn auth_with_hashes(&self) -> Result<AuthState, AskError> {
+        read(Whom::Pd, self.at_auth(Method::Get, &format!("{AUTH_PATH}?hashes=true"), None).await?)
+    }
+
+    /// Whether rights are on. Only a caller who is not root gets an answer.
+    ///
+    /// # Errors
+    /// See [`pd`](Self::pd).
+    pub async fn are_rights_on(&self) -> Result<Option<bool>, AskError> {
+        Ok(self.pd_if_known("/cluster").await?.and_then(|cluster| cluster["are_rights_on"].as_bool()))
+    }
+
     /// Changes the policy, and waits a few seconds for all stores. With the inner error, nothing has changed.
     ///
     /// # Errors

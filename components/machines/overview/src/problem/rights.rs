@@ -1,15 +1,32 @@
-//! Users at the end of their shares, and prefixes at the end of their quotas.
+//! Rights that a port does not enforce, users at the end of their shares, and prefixes at the end of their quotas.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use rights::{Holding, NamedPrefix, QuotaUsage};
 use types::units::Size;
 
-use super::{Kind, NAMED, Problem, capital, name};
+use super::{Kind, NAMED, Problem, agree, capital, name};
+use crate::answers::OpenPorts;
 use crate::poll::Poll;
 
 pub(super) fn find(poll: &Poll) -> Vec<Problem> {
-    shares(poll).into_iter().chain(quotas(poll)).collect()
+    let exposed =
+        open_ports(poll, true).map(|(text, stores)| Problem::new(Kind::RightsUnenforced, text).of_stores(&stores));
+    shares(poll).into_iter().chain(quotas(poll)).chain(exposed).collect()
+}
+
+pub(super) fn notice(poll: &Poll) -> Option<String> {
+    open_ports(poll, false).map(|(text, _)| text)
+}
+
+fn open_ports(poll: &Poll, is_problem: bool) -> Option<(String, BTreeSet<u64>)> {
+    let fits = |ports: OpenPorts| (ports == OpenPorts::Exposed) == is_problem;
+    let open = poll.probes.answers.iter().filter(|(_, now)| now.open_ports.is_some_and(fits));
+    let stores = BTreeSet::from_iter(open.map(|(store, _)| store.0));
+    let (who, has) = (name("store", &stores), agree(&stores, "has", "have"));
+    let text =
+        format!("Rights are on, but {who} {has} no TLS: each caller of the main port and the status port is root.");
+    (!stores.is_empty()).then_some((text, stores))
 }
 
 fn quotas(poll: &Poll) -> impl Iterator<Item = Problem> {

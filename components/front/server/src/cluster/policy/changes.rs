@@ -62,6 +62,13 @@ struct Condition {
     revision: Option<u64>,
 }
 
+#[derive(serde::Deserialize)]
+struct Wanted {
+    /// For a backup (J23).
+    #[serde(default)]
+    hashes: bool,
+}
+
 impl Changes {
     pub(crate) fn new(keeper: PolicyKeeper, bridge: Bridge, lease_prefix: String) -> Self {
         Self { keeper, bridge, lease_prefix, turn: Arc::default() }
@@ -184,10 +191,16 @@ impl Changes {
         let rules = self.keeper.judge.rules();
         let present = rules.policy();
         let lease_prefix = (recorded.kind != ClusterKind::Raw).then_some(self.lease_prefix.as_str());
-        let next = present.changed(change.clone(), lease_prefix, &mut random_secret)?;
-        if next.enabled && !present.enabled {
-            let force = matches!(change, Change::Enable { force: true });
-            check_enabling(recorded.kind, &answers, force).map_err(ChangeError::Invalid)?;
+        let mut next = present.changed(change.clone(), lease_prefix, &mut random_secret)?;
+        if let Change::Enable { force } = *change {
+            if !present.enabled {
+                check_enabling(recorded.kind, &answers, force).map_err(ChangeError::Invalid)?;
+            }
+            let is_exposed = answers.iter().any(|store| store.is_exposed);
+            if force || !is_exposed {
+                next.allows_open_ports = Some(is_exposed);
+            }
+            next.revision = present.revision + u64::from(next != *present);
         }
         Ok((next.revision != present.revision).then_some(next))
     }
@@ -293,9 +306,22 @@ fn check_enabling(kind: ClusterKind, stores: &[PolicyCopy], force: bool) -> Resu
     Ok(())
 }
 
-async fn show(State(changes): State<Changes>) -> Result<Json<AuthState>, HttpError> {
+async fn show(
+    State(changes): State<Changes>,
+    Query(wanted): Query<Wanted>,
+    request: Request,
+) -> Result<Json<AuthState>, HttpError> {
+    let mut access = changes.keeper.judge.access_at_main(&request);
     let recorded = changes.reconcile().await?;
-    Ok(changes.state(&recorded, SHOW_TIMEOUT).await)
+    if !wanted.hashes {
+        return Ok(changes.state(&recorded, SHOW_TIMEOUT).await);
+    }
+    // The port has judged by a copy that may have been late.
+    access.refresh();
+    access.judge(Need::Root).map_err(|refusal| refuse(StatusCode::FORBIDDEN, refusal))?;
+    access.audit_reading();
+    let policy = changes.keeper.judge.rules().policy().clone().without_tokens();
+    Ok(Json(AuthState { policy, ..AuthState::default() }))
 }
 
 async fn change(

@@ -247,6 +247,9 @@ async fn status(State(source): Source, Extension(judge): Extension<Judge>, uri: 
     if revision > 0 {
         status["policy_revision"] = revision.into();
     }
+    if let Some(ports) = judge.open_ports() {
+        status["open_ports"] = json!(ports);
+    }
     let mut holdings = judge.holdings();
     // The smaller users of a bound may be near their shares only because of the largest one.
     holdings.dedup_by(|next, largest| next.what == largest.what);

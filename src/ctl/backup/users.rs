@@ -1,0 +1,153 @@
+//! The users, roles and quotas in a backup (J23).
+
+use backup::{Backup, BackupError};
+use client::admin::{AdminClient, AskError};
+use rights::{Change, NamedPrefix, Password, Policy};
+use serde::{Deserialize, Serialize};
+use types::KeyRange;
+
+use crate::ctl::error::CtlError;
+use crate::hints::tell;
+
+/// What a backup knows of its cluster's rights.
+#[derive(Default, Deserialize, Serialize)]
+pub struct Saved {
+    were_rights_on: bool,
+    /// Only in root's backup of all keys.
+    policy: Option<Policy>,
+}
+
+/// Under a coordinator without a policy, or for a caller without the right.
+fn has_no_policy(error: &AskError) -> bool {
+    matches!(error, AskError::Refused { status: 403 | 501, .. })
+}
+
+/// The text for a backup of a range; `None` if there is nothing to say.
+pub async fn to_save(admin: &AdminClient, range: &KeyRange) -> Result<Option<String>, AskError> {
+    let is_whole = *range == KeyRange::all();
+    let saved = match admin.are_rights_on().await? {
+        Some(were_rights_on) => Saved { were_rights_on, policy: None },
+        None => match if is_whole { admin.auth_with_hashes().await } else { admin.auth().await } {
+            Ok(state) => {
+                let mut policy = state.policy;
+                let users = policy.users.values_mut();
+                users.for_each(|user| drop(user.password.take_if(|hash| *hash == Password::default())));
+                Saved { were_rights_on: policy.enabled, policy: (is_whole && policy.revision > 0).then_some(policy) }
+            }
+            Err(error) if has_no_policy(&error) => Saved { were_rights_on: admin.is_caller_limited(), policy: None },
+            Err(error) => return Err(error),
+        },
+    };
+    let says_something = saved.were_rights_on || saved.policy.is_some();
+    Ok(says_something.then(|| serde_json::to_string(&saved).expect("a policy is plain data")))
+}
+
+impl Saved {
+    pub async fn of(backup: &Backup<'_>) -> Result<Self, BackupError> {
+        let Some(text) = backup.users().await? else { return Ok(Self::default()) };
+        // Not the parser's own words: they could show a hash.
+        let cause = "its users and roles cannot be read".to_owned();
+        serde_json::from_str(&text).map_err(|_| BackupError::Damaged { file: backup.folder().name(), cause })
+    }
+
+    /// For the card of a backup; `None` if the backup says nothing.
+    pub fn summary(&self) -> Option<String> {
+        let rights = if self.were_rights_on { "rights were on" } else { "rights were off" };
+        match &self.policy {
+            Some(Policy { users, roles, quotas, .. }) => {
+                Some(format!("{rights}; users: {}, roles: {}, quotas: {}", users.len(), roles.len(), quotas.len()))
+            }
+            None => self.were_rights_on.then(|| format!("{rights}; the users are only in root's backup of all keys")),
+        }
+    }
+}
+
+/// The steps of a restore around its data. None of them fails the restore, and each says what it does.
+pub struct Restore<'a> {
+    admin: &'a AdminClient,
+    saved: Saved,
+    /// The cluster's policy after the last step.
+    present: Policy,
+    /// Whether the backup's users and quotas are wanted.
+    is_wanted: bool,
+    has_restored: bool,
+}
+
+impl<'a> Restore<'a> {
+    /// Changes nothing yet.
+    pub async fn plan(
+        admin: &'a AdminClient,
+        saved: Saved,
+        range: &KeyRange,
+        is_wanted: bool,
+    ) -> Result<Self, CtlError> {
+        let present = match admin.auth().await {
+            Ok(state) => state.policy,
+            Err(AskError::Refused { status: 501, .. }) => Policy::default(),
+            Err(error) => return Err(error.into()),
+        };
+        let mut full = present.quotas.iter().filter(|(_, quota)| quota.is_full);
+        if let Some((prefix, _)) = full.find(|(prefix, _)| KeyRange::prefix(&prefix.0).overlaps(range)) {
+            return Err(CtlError::Usage(format!(
+                "{} has used its quota, and would refuse the restore: run `raftyard ctl quota remove` for it first",
+                NamedPrefix(&prefix.0)
+            )));
+        }
+        Ok(Self { admin, saved, present, is_wanted: is_wanted && *range == KeyRange::all(), has_restored: false })
+    }
+
+    fn wanted(&self) -> Option<Policy> {
+        self.saved.policy.clone().filter(|_| self.is_wanted)
+    }
+
+    async fn change(&mut self, change: Change) -> Result<(), String> {
+        let state = self.admin.change_auth(&change).await.map_err(|error| error.to_string())?;
+        self.present = state.map_err(|error| error.to_string())?.policy;
+        Ok(())
+    }
+
+    /// The rights come before the keys that they protect.
+    pub async fn before_data(&mut self) {
+        let is_empty = |policy: &Policy| policy.users.is_empty() && policy.roles.is_empty();
+        let Some(saved) = self.wanted().filter(|saved| is_empty(&self.present) && !is_empty(saved)) else { return };
+        match self.change(Change::Restore { saved: Box::new(saved) }).await {
+            Ok(()) => self.has_restored = true,
+            Err(cause) => tell(&format!("warning: the backup's users and roles are not restored: {cause}")),
+        }
+        let _a_cluster_without_a_kind_takes_it_later = self.enable().await;
+    }
+
+    async fn enable(&mut self) -> Result<(), String> {
+        if self.has_restored && self.saved.were_rights_on && !self.present.enabled {
+            self.change(Change::Enable { force: false }).await?;
+        }
+        Ok(())
+    }
+
+    /// The quotas come last, because they could refuse the data. Gives the result in words.
+    pub async fn after_data(mut self) -> String {
+        if let Err(cause) = self.enable().await {
+            tell(&format!("warning: rights cannot be turned on: {cause}"));
+        }
+        let quotas = self.wanted().filter(|_| self.present.quotas.is_empty()).unwrap_or_default().quotas;
+        for (prefix, quota) in quotas {
+            let change = Change::SetQuota { prefix, bytes: quota.bytes };
+            match self.change(change.clone()).await {
+                Ok(()) => tell(&format!("as in the backup: {change}")),
+                Err(cause) => tell(&format!("warning: the restore could not {change}: {cause}")),
+            }
+        }
+        if self.saved.were_rights_on && !self.present.enabled {
+            tell(
+                "warning: rights were on in the backup's cluster, and are OFF here, so each client may use all keys: check \
+                 `raftyard ctl auth show`, and run `raftyard ctl auth enable`",
+            );
+        }
+        let users = match (self.has_restored, &self.saved.policy) {
+            (true, _) => "users and roles are restored, as of the backup's start",
+            (false, Some(_)) => "the backup's users and roles are not restored, and the cluster's own ones stay",
+            (false, None) => "the backup has no users and roles",
+        };
+        format!("{users}; rights are {}", if self.present.enabled { "on" } else { "off" })
+    }
+}
