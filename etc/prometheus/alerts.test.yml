@@ -94,6 +94,38 @@ tests:
       - {eval_time: 25m, expr: *firing, exp_samples: []}
       - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardRostersDiffer"}', value: 1}]}
       - {eval_time: 3h, expr: *firing, exp_samples: []}
+  - name: RaftyardRightsUnenforced
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_problems{kind="rights-unenforced"}', values: 0x29 1x29 0x180}
+    promql_expr_test:
+      - {eval_time: 25m, expr: *firing, exp_samples: []}
+      - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardRightsUnenforced"}', value: 1}]}
+      - {eval_time: 3h, expr: *firing, exp_samples: []}
+  - name: RaftyardShareUsed
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_problems{kind="share-used"}', values: 0x29 1x29 0x180}
+    promql_expr_test:
+      - {eval_time: 25m, expr: *firing, exp_samples: []}
+      - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardShareUsed"}', value: 1}]}
+      - {eval_time: 3h, expr: *firing, exp_samples: []}
+  - name: RaftyardQuotaNearlyFull
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_problems{kind="quota-nearly-full"}', values: 0x29 1x29 0x180}
+    promql_expr_test:
+      - {eval_time: 25m, expr: *firing, exp_samples: []}
+      - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardQuotaNearlyFull"}', value: 1}]}
+      - {eval_time: 3h, expr: *firing, exp_samples: []}
+  - name: RaftyardQuotaFull
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_problems{kind="quota-full"}', values: 0x29 1x29 0x180}
+    promql_expr_test:
+      - {eval_time: 25m, expr: *firing, exp_samples: []}
+      - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardQuotaFull"}', value: 1}]}
+      - {eval_time: 3h, expr: *firing, exp_samples: []}
   - name: RaftyardPolicyLate
     interval: 1m
     input_series:

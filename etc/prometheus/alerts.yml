@@ -19,7 +19,7 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "Start the servers that prometheus.yml names, correct their addresses, or run `raftyard ctl init`: no store is monitored."
+          summary: "Start the servers that prometheus.yml names, or correct their addresses: no store is monitored. Only a new cluster needs `raftyard ctl init`."
           runbook: docs/alerts.md#dashboards
           runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#dashboards"
       - alert: RaftyardCoordinatorUnreachable
@@ -146,7 +146,7 @@ groups:
         expr: sum by (cluster) (raftyard_health_problems{kind="regions-overlap"}) > 0
         labels: {severity: critical}
         annotations:
-          summary: "Stop the stores that `raftyard ctl health` names: two stores lead the same keys."
+          summary: "Run `raftyard ctl health`, stop only the stores that it tells you to stop, and keep their data: two stores lead the same keys."
           runbook: docs/alerts.md#keys-have-two-owners
           runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#keys-have-two-owners"
       - alert: RaftyardKeysWithoutRegion
@@ -203,7 +203,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "Look at the disk of the store that `raftyard ctl health` names: the disk is slow or hangs."
+          summary: "Run `raftyard ctl store evict` for the store that `raftyard ctl health` names, and check its disk: the disk is slow or hangs."
           runbook: docs/alerts.md#requests-are-slow
           runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#requests-are-slow"
       - alert: RaftyardLowOnSpace
@@ -305,7 +305,7 @@ groups:
         expr: raftyard_store_disk_full > 0
         labels: {severity: critical}
         annotations:
-          summary: "Free space on the disk of store {{ $labels.store }}, or delete data: the store takes no writes that grow."
+          summary: "Enlarge the disk of store {{ $labels.store }}, or delete keys, but no file of its data directory: the store takes no writes that grow."
           runbook: docs/alerts.md#a-disk-fills-up
           runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-disk-fills-up"
       - alert: RaftyardDiskNearlyFull
@@ -315,7 +315,7 @@ groups:
         for: 15s
         labels: {severity: warning}
         annotations:
-          summary: "Free space on the disk of store {{ $labels.store }} now: less than a twentieth is free."
+          summary: "Enlarge the disk of store {{ $labels.store }} now, or remove other programs' files: less than a twentieth is free."
           runbook: docs/alerts.md#a-disk-fills-up
           runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-disk-fills-up"
       - alert: RaftyardDiskFullSoon
@@ -355,7 +355,7 @@ groups:
         expr: increase(raftyard_inconsistent_regions_total[1d]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "Run `raftyard ctl consistency-check`, and replace the replica that it names on store {{ $labels.store }}."
+          summary: "Keep the logs, and follow the runbook: a replica on store {{ $labels.store }} differs from its leader, and either may be the wrong one."
           runbook: docs/alerts.md#replicas-differ
           runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#replicas-differ"
 
@@ -368,7 +368,7 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "Run `raftyard ctl health`, and remove what holds the GC safe point: old versions fill the disks."
+          summary: "Run `raftyard ctl health`, which names the cause and its remedy: the GC safe point is stuck, and old versions fill the disks."
           runbook: docs/alerts.md#old-versions-stay
           runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#old-versions-stay"
       - alert: RaftyardBackupBehind
@@ -384,7 +384,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Start the watcher whose hold `raftyard ctl health` names, or remove the hold: old versions fill the disks."
+          summary: "Start the watcher whose hold `raftyard ctl health` names: old versions fill the disks. Remove the hold only to give the watcher up."
           runbook: docs/alerts.md#a-hold-is-old
           runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-hold-is-old"
       - alert: RaftyardWatchStalled
@@ -545,6 +545,38 @@ groups:
           runbook: docs/alerts.md#no-store-fits
           runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#no-store-fits"
 
+      - alert: RaftyardRightsUnenforced
+        expr: sum by (cluster) (raftyard_health_problems{kind="rights-unenforced"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Start the stores that `raftyard ctl health` names with their certificates: each caller there is root."
+          runbook: docs/alerts.md#a-store-enforces-no-rights
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-store-enforces-no-rights"
+      - alert: RaftyardShareUsed
+        expr: sum by (cluster) (raftyard_health_problems{kind="share-used"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Look for a leak in the application of the user that `raftyard ctl health` names."
+          runbook: docs/alerts.md#a-user-holds-its-share
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-user-holds-its-share"
+      - alert: RaftyardQuotaNearlyFull
+        expr: sum by (cluster) (raftyard_health_problems{kind="quota-nearly-full"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Raise the quota that `raftyard ctl health` names, or let its application delete keys: 80 % is used."
+          runbook: docs/alerts.md#a-quota-is-used
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-quota-is-used"
+      - alert: RaftyardQuotaFull
+        expr: sum by (cluster) (raftyard_health_problems{kind="quota-full"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Raise the quota that `raftyard ctl health` names, or let its application delete keys: its puts are refused."
+          runbook: docs/alerts.md#a-quota-is-used
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-quota-is-used"
       - alert: RaftyardPolicyLate
         expr: sum by (cluster) (raftyard_health_problems{kind="policy-late"}) > 0
         for: 1m

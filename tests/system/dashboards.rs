@@ -142,6 +142,26 @@ fn promtool_accepts_the_configuration_and_every_alert_fires_and_rests() {
 }
 
 #[test]
+fn promtool_accepts_the_pages_of_the_coordinators_leader() {
+    if is_missing("promtool") {
+        return;
+    }
+    crate::support::run(async {
+        let fronts = Fronts::single(ClusterShape::default()).await;
+        fronts.cluster.ctl(&["operator", "add", "split-region", "2"]).ok();
+        fronts.at(0).put("key", "value").await;
+        let server = &fronts.cluster.stores[0];
+        for address in [&server.status_address, &server.address, &fronts.addresses[0]] {
+            let (status, page) = crate::support::http::get(address, "/metrics").await.unwrap();
+            let mut promtool = Command::new("promtool");
+            promtool.args(["check", "metrics"]);
+            let (checked, said) = Program::run(promtool, &page).end();
+            assert!(status == 200 && checked.success(), "{address}: {said}");
+        }
+    });
+}
+
+#[test]
 fn every_panel_and_every_alert_has_an_answer() {
     if is_missing("prometheus") {
         return;

@@ -34,7 +34,7 @@ fn a_store_with_a_full_disk_stops_and_the_others_go_on() {
         let mut cluster = Cluster::start(ClusterShape::default()).await;
         cluster.stores[0].kill();
         cluster.leaders_known().await;
-        cluster.restart_with(0, Limits { file_bytes: Some(FILE_BYTES) }).await;
+        cluster.restart_with(0, Limits { file_bytes: Some(FILE_BYTES), ..Limits::default() }).await;
 
         let client = cluster.tikv_client().await;
         let mut acknowledged = BTreeMap::new();

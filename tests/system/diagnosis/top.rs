@@ -1,12 +1,13 @@
 //! Who causes the load. `rights::walk` shows who may ask.
 
+use futures::StreamExt;
 use futures::future::join_all;
 use overview::activity::{Top, TopRow};
 use raftyard::{ConnectOptions, connect_with};
 use serde_json::{Value, json};
 
 use crate::etcd::Fronts;
-use crate::etcd::calls::{Endpoint, Wire, base64};
+use crate::etcd::calls::{Endpoint, Wire, base64, with_prefix};
 use crate::support::wait::until;
 use crate::support::{ClusterShape, http, run};
 
@@ -68,5 +69,46 @@ fn two_clients_are_told_apart_at_both_ports() {
             let said = fronts.cluster.ctl(command).unwrap_err();
             assert!(said.contains(&format!("without store {lost}: ")), "{said}");
         }
+    });
+}
+
+#[test]
+fn top_names_the_contended_key_failed_compares_and_watchers() {
+    run(async {
+        let fronts = Fronts::single(ClusterShape::default()).await;
+        let db = connect_with(fronts.cluster.endpoints(), ConnectOptions::default()).await.unwrap();
+        let etcd = fronts.at(0);
+        let watcher = Endpoint::new(&fronts.addresses[0], Wire::Grpc).showing("raftyard-client", "watcher");
+        let mut events = watcher.stream("watch", &[json!({ "create_request": with_prefix("/registry/") })]).await;
+        events.next().await;
+        until("top has the three", async || {
+            // The transaction's first key is the order.
+            let late = db.begin(Default::default()).await.unwrap();
+            late.get("stock/tea").await.unwrap();
+            db.put("stock/tea", "1").await.unwrap();
+            late.put("orders/1", "tea");
+            late.put("stock/tea", "0");
+            late.commit().await.unwrap_err();
+            let compare = json!({ "key": base64("/registry/leases/a"), "target": "VERSION", "version": 9 });
+            etcd.call("kv/txn", json!({ "compare": [compare] })).await;
+            etcd.put("/registry/pods/a", &"v".repeat(10_000)).await;
+            events.next().await;
+            let rows = |words: &[&str]| -> Vec<TopRow> {
+                let said = fronts.cluster.ctl(&[&["--json", "top", "--by"], words].concat()).unwrap();
+                serde_json::from_value(serde_json::from_str::<Value>(&said).unwrap()["rows"].take()).unwrap()
+            };
+            let (keys, clients) = (rows(&["key"]), rows(&["client"]));
+            let prefixes = rows(&["prefix", "--etcd", "--prefix", "/registry/"]);
+            let load = |rows: &[TopRow], name: &str| {
+                rows.iter().find(|row| row.name == name).map(|row| row.load).unwrap_or_default()
+            };
+            assert_eq!(load(&keys, "orders/1").conflicts, 0.0);
+            let has_all = load(&keys, "stock/tea").conflicts > 0.0
+                && load(&keys, "etcd /registry/leases/a").conflicts > 0.0
+                && load(&clients, "watcher@127.0.0.1").bytes >= 10_000.0
+                && load(&prefixes, "etcd /registry/pods/").requests > 0.0;
+            if has_all { Ok(()) } else { Err(format!("{keys:?} {clients:?} {prefixes:?}")) }
+        })
+        .await;
     });
 }

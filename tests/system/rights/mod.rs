@@ -1,4 +1,4 @@
-//! Users and rights (J1 to J18), on servers with TLS. [`Guarded`] is the cluster of all these tests.
+//! Users and rights (J1 to J23), on servers with TLS. [`Guarded`] is the cluster of all these tests.
 
 mod bench;
 mod ctl;
@@ -7,10 +7,13 @@ mod database;
 mod etcd_changes;
 mod etcd_port;
 mod foreign;
+mod lasting;
 mod outsiders;
 mod policy;
+mod quotas;
 mod released;
 mod secrets;
+mod shares;
 mod upgrade;
 mod walk;
 
@@ -144,6 +147,15 @@ impl Guarded {
         }
         let (status, said) = Program::start(&[&arguments, words].concat(), input).end();
         if status.success() { Ok(said) } else { Err(said) }
+    }
+
+    /// Waits until the output of a store's `ctl` has a text, and gives that output.
+    pub async fn says(&self, words: &[&str], text: &str) -> String {
+        until(text, async || {
+            let (Ok(said) | Err(said)) = self.ctl(STORE, words);
+            if said.contains(text) { Ok(said) } else { Err(said) }
+        })
+        .await
     }
 
     /// Asks for a change once, as a store. Some servers may be late.

@@ -35,6 +35,8 @@ pub fn this_version() -> PathBuf {
 pub struct Limits {
     /// Largest file that it may write, in bytes. A write beyond it fails as it does on a full disk.
     pub file_bytes: Option<u64>,
+    /// Most files that it may have open.
+    pub open_files: Option<u64>,
 }
 
 /// A process that has ended by itself.
@@ -378,6 +380,9 @@ fn before_exec(limits: Limits, namespace: Option<RawFd>) -> io::Result<()> {
     unsafe {
         // However the test ends, its processes do not outlive it.
         check(libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL))?;
+        if let Some(files) = limits.open_files {
+            check(libc::setrlimit(libc::RLIMIT_NOFILE, &libc::rlimit { rlim_cur: files, rlim_max: files }))?;
+        }
         if let Some(bytes) = limits.file_bytes {
             check(libc::setrlimit(libc::RLIMIT_FSIZE, &libc::rlimit { rlim_cur: bytes, rlim_max: bytes }))?;
             // Without this the kernel kills the process instead of failing its write.

@@ -100,6 +100,20 @@ fn a_full_store_refuses_what_grows_and_takes_deletes() {
 }
 
 #[test]
+fn a_compaction_on_request_leaves_the_last_bytes_of_a_disk() {
+    let mut cluster = cluster(1, &[0]);
+    assert_eq!(cluster.handle(0).compact(&KeyRange::all()), Ok(()));
+    fill(&mut cluster);
+    let disk = &cluster.nodes[0].disk;
+    disk.set_capacity(disk.used_bytes() + disk.reserved() + (40 << 10));
+    run_upkeep(&mut cluster);
+    assert!(cluster.handle(0).compact(&KeyRange::all()).unwrap_err().contains("too full"));
+    cluster.nodes[0].disk.set_capacity(8 * CAPACITY);
+    run_upkeep(&mut cluster);
+    assert_eq!(cluster.handle(0).compact(&KeyRange::all()), Ok(()));
+}
+
+#[test]
 fn a_store_starts_on_a_disk_without_a_free_byte() {
     let mut cluster = cluster(1, &[0]);
     fill(&mut cluster);

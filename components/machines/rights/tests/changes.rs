@@ -69,10 +69,12 @@ impl Facts {
                 role != HOLD && (add_role || !is_new)
             }
             Change::Revoke { role, scope } => self.grants.remove(&(role, scope)).is_some(),
-            Change::Restore { .. } | Change::SetQuota { .. } | Change::RemoveQuota { .. } => unreachable!(),
             Change::Enable { .. } | Change::Disable => {
                 self.is_on = change != Change::Disable;
                 true
+            }
+            Change::Restore { .. } | Change::SetQuota { .. } | Change::RemoveQuota { .. } => {
+                unreachable!("see `quotas`")
             }
         };
         let has_root = self.members.iter().any(|(_, role)| role == ROOT);

@@ -6,5 +6,7 @@ mod callers;
 mod changes;
 mod keys;
 mod model;
+mod quotas;
 mod record;
+mod shares;
 mod support;

@@ -1096,3 +1096,16 @@ fn a_late_policy_a_failed_renewal_and_a_refused_caller_are_told() {
     let refused = Poll { pd_error: Some("permission denied".to_owned()), is_denied: true, ..Poll::default() };
     assert_eq!(kinds(&refused), [Kind::NotChecked]);
 }
+
+#[test]
+fn a_port_without_tls_is_a_problem_only_if_no_operator_has_accepted_it() {
+    use crate::answers::OpenPorts::{Exposed, Forced, Loopback};
+    for (ports, is_problem) in [(Exposed, true), (Forced, false), (Loopback, false)] {
+        let mut poll = collecting(|_, _| {});
+        poll.probes.answers.get_mut(&StoreId(2)).unwrap().open_ports = Some(ports);
+        assert_eq!(kinds(&poll), Vec::from_iter(is_problem.then_some(Kind::RightsUnenforced)));
+        let is_noticed =
+            notices(&poll).iter().any(|notice| notice.starts_with("Rights are on, but store 2 has no TLS"));
+        assert_eq!(is_noticed, !is_problem);
+    }
+}
