@@ -203,7 +203,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "Run `raftyard ctl store evict` for the store that `raftyard ctl health` names, and check its disk: the disk is slow or hangs."
+          summary: "Check the disk of the store that `raftyard ctl health` names: it is slow or hangs. If the other stores are well, run `raftyard ctl store evict` until the repair."
           runbook: docs/alerts.md#requests-are-slow
           runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#requests-are-slow"
       - alert: RaftyardLowOnSpace
@@ -550,7 +550,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Start the stores that `raftyard ctl health` names with their certificates: each caller there is root."
+          summary: "Run `raftyard ctl health`, and follow the runbook: a store has no TLS, so each caller there is root."
           runbook: docs/alerts.md#a-store-enforces-no-rights
           runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-store-enforces-no-rights"
       - alert: RaftyardShareUsed

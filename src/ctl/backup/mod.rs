@@ -259,7 +259,7 @@ impl Bulk<'_> {
         // With --no-users, a damaged file of users must not keep the keys from being restored.
         let saved = Saved::of(&backup).await.or_else(|error| if no_users { Ok(Saved::default()) } else { Err(error) });
         let saved = saved.inspect_err(|_| hints::tell("--no-users restores only the keys"))?;
-        let mut users = users::Restore::plan(self.admin, saved, &range, !no_users).await?;
+        let mut users = users::Restore::plan(self.admin, &backup, saved, &range, !no_users).await?;
         if let Some(warning) = clock_warning(at, cluster.timestamp().await?) {
             hints::tell(&warning);
         }
@@ -276,7 +276,6 @@ impl Bulk<'_> {
                 &format!("The backup replaces all data of cluster {id} in the range {keys}{moment}."),
             )?;
         }
-        users.before_data().await;
         let options = RestoreOptions {
             is_leased: etcd_client.and_then(|_| etcd_port::leased_keys(&range)),
             range: range.clone(),
@@ -287,7 +286,8 @@ impl Bulk<'_> {
             at,
             ..RestoreOptions::default()
         };
-        let contents = backup::restore(&cluster, &backup, &TemporaryFile::default(), &options).await?;
+        let first = Box::pin(users.before_data(self.args.security.open()?.name()));
+        let contents = backup::restore_after(&cluster, &backup, &TemporaryFile::default(), &options, first).await?;
         drop(options);
         if let Some(client) = etcd_client {
             etcd_port::reset(self.admin, client, id).await?;

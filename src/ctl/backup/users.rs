@@ -1,8 +1,10 @@
 //! The users, roles and quotas in a backup (J23).
 
+use std::sync::Arc;
+
 use backup::{Backup, BackupError};
-use client::admin::{AdminClient, AskError};
-use rights::{Change, NamedPrefix, Password, Policy};
+use client::admin::{AdminClient, AskError, AuthState};
+use rights::{Change, NamedPrefix, Password, Policy, QuotaUsage, ROOT};
 use serde::{Deserialize, Serialize};
 use types::KeyRange;
 
@@ -22,6 +24,17 @@ fn has_no_policy(error: &AskError) -> bool {
     matches!(error, AskError::Refused { status: 403 | 501, .. })
 }
 
+/// A leader of release 0.4 tells no hash. No password fits an empty one.
+fn tell_of_lost_passwords(policy: &Policy) {
+    let count = policy.users.values().filter(|user| user.password == Some(Password::default())).count();
+    if count > 0 {
+        tell(&format!(
+            "warning: the backup lacks {count} passwords, because its coordinator ran release 0.4: after a restore, set them \
+             with `raftyard ctl user passwd`"
+        ));
+    }
+}
+
 /// The text for a backup of a range; `None` if there is nothing to say.
 pub async fn to_save(admin: &AdminClient, range: &KeyRange) -> Result<Option<String>, AskError> {
     let is_whole = *range == KeyRange::all();
@@ -29,9 +42,10 @@ pub async fn to_save(admin: &AdminClient, range: &KeyRange) -> Result<Option<Str
         Some(were_rights_on) => Saved { were_rights_on, policy: None },
         None => match if is_whole { admin.auth_with_hashes().await } else { admin.auth().await } {
             Ok(state) => {
-                let mut policy = state.policy;
-                let users = policy.users.values_mut();
-                users.for_each(|user| drop(user.password.take_if(|hash| *hash == Password::default())));
+                let policy = state.policy;
+                if is_whole {
+                    tell_of_lost_passwords(&policy);
+                }
                 Saved { were_rights_on: policy.enabled, policy: (is_whole && policy.revision > 0).then_some(policy) }
             }
             Err(error) if has_no_policy(&error) => Saved { were_rights_on: admin.is_caller_limited(), policy: None },
@@ -77,22 +91,26 @@ impl<'a> Restore<'a> {
     /// Changes nothing yet.
     pub async fn plan(
         admin: &'a AdminClient,
+        backup: &Backup<'_>,
         saved: Saved,
         range: &KeyRange,
         is_wanted: bool,
     ) -> Result<Self, CtlError> {
-        let present = match admin.auth().await {
-            Ok(state) => state.policy,
-            Err(AskError::Refused { status: 501, .. }) => Policy::default(),
-            Err(error) => return Err(error.into()),
+        let state = match admin.auth().await {
+            Err(AskError::Refused { status: 501, .. }) => AuthState::default(),
+            state => state?,
         };
-        let mut full = present.quotas.iter().filter(|(_, quota)| quota.is_full);
-        if let Some((prefix, _)) = full.find(|(prefix, _)| KeyRange::prefix(&prefix.0).overlaps(range)) {
-            return Err(CtlError::Usage(format!(
-                "{} has used its quota, and would refuse the restore: run `raftyard ctl quota remove` for it first",
-                NamedPrefix(&prefix.0)
-            )));
+        for QuotaUsage { prefix, quota, used_bytes } in &state.quotas {
+            let part = KeyRange::prefix(&prefix.0).intersect(range);
+            // The keys that a restore replaces count until GC.
+            if !part.is_empty() && quota.is_full_at(used_bytes.unwrap_or(0).saturating_add(backup.bytes_for(&part))) {
+                return Err(CtlError::Usage(format!(
+                    "the quota of {} could stop the restore halfway: run `raftyard ctl quota remove` for it, and set it again afterwards",
+                    NamedPrefix(&prefix.0)
+                )));
+            }
         }
+        let present = state.policy;
         Ok(Self { admin, saved, present, is_wanted: is_wanted && *range == KeyRange::all(), has_restored: false })
     }
 
@@ -106,20 +124,28 @@ impl<'a> Restore<'a> {
         Ok(())
     }
 
-    /// The rights come before the keys that they protect.
-    pub async fn before_data(&mut self) {
+    /// The rights come before the keys that they protect, unless they would refuse the certificate of this command.
+    pub async fn before_data(&mut self, own_name: Option<Arc<str>>) {
         let is_empty = |policy: &Policy| policy.users.is_empty() && policy.roles.is_empty();
         let Some(saved) = self.wanted().filter(|saved| is_empty(&self.present) && !is_empty(saved)) else { return };
-        match self.change(Change::Restore { saved: Box::new(saved) }).await {
-            Ok(()) => self.has_restored = true,
+        tell_of_lost_passwords(&saved);
+        let change = Change::Restore { saved: Box::new(saved) };
+        let outcome = self.change(change.clone()).await;
+        self.has_restored = outcome.is_ok();
+        match outcome {
+            Ok(()) => tell(&format!("as in the backup: {change}")),
             Err(cause) => tell(&format!("warning: the backup's users and roles are not restored: {cause}")),
         }
-        let _a_cluster_without_a_kind_takes_it_later = self.enable().await;
+        let own = own_name.and_then(|name| self.present.users.get(&*name));
+        if own.is_none_or(|user| user.roles.contains(ROOT)) {
+            let _a_cluster_without_a_kind_takes_it_later = self.enable().await;
+        }
     }
 
     async fn enable(&mut self) -> Result<(), String> {
         if self.has_restored && self.saved.were_rights_on && !self.present.enabled {
             self.change(Change::Enable { force: false }).await?;
+            tell("as in the backup: turn rights on");
         }
         Ok(())
     }

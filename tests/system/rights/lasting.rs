@@ -41,7 +41,10 @@ fn a_restore_brings_the_users_back_or_warns() {
             assert!(restore(&new, words).contains(RIGHTS_ARE_OFF), "{words:?}");
             assert_eq!(new.admin(STORE).auth().await.unwrap().policy.revision, 0);
         }
-        let said = restore(&new, &[&whole]);
+        new.ctl(STORE, &["restore", &whole]).unwrap_err();
+        assert_eq!(new.admin(STORE).auth().await.unwrap().policy.revision, 0, "a refused restore changes nothing");
+        // The restored rights give this certificate no root.
+        let said = new.ctl("saver", &["restore", &whole, "--replace", "--yes"]).unwrap();
         assert!(said.contains("users and roles are restored") && said.contains("rights are on"), "{said}");
         assert!(new.ctl("shop", &["kv", "get", "blog/draft"]).unwrap_err().contains("permission denied"));
         assert!(new.ctl("blog", &["kv", "get", "blog/draft"]).unwrap().contains("private"));

@@ -98,6 +98,10 @@ fn a_full_prefix_takes_reads_deletes_renewals_and_begun_commits() {
         };
         assert_eq!(tikv.kv_prewrite(prewrite).await.unwrap().into_inner(), Default::default());
 
+        let begun = db.begin(Default::default()).await.unwrap();
+        begun.get("shop/small").await.unwrap();
+        begun.put("shop/earlier", "v");
+
         for flags in [&["--prefix", "shop/"][..], &["--etcd", "--prefix", "shop/"]] {
             guarded.ctl(ADMIN, &[&["quota", "set", "16KiB"], flags].concat()).unwrap();
         }
@@ -123,6 +127,7 @@ fn a_full_prefix_takes_reads_deletes_renewals_and_begun_commits() {
         let foreign = etcd(&guarded, "blog").call("kv/put", put).await;
         assert_eq!(foreign["error"], "etcdserver: permission denied");
 
+        begun.commit().await.unwrap();
         let commit_version = now().await;
         let commit =
             CommitRequest { context, start_version, commit_version, keys: vec![key.clone()], ..Default::default() };

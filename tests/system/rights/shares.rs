@@ -1,11 +1,15 @@
 //! A user who leaks connections, watches or leases shuts nobody out (J19), and a busy one is served whole (J20).
 
+use client::http::{Method, request};
 use futures::future::join_all;
+use net::Security;
 use proto::pdpb::GetMembersRequest;
 use proto::pdpb::pd_client::PdClient;
 use raftyard::KeyRange;
 use rights::Right::ReadWrite;
-use serde_json::json;
+use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
 use super::database::connect;
 use super::etcd_port::{PASSWORD, next, passes, token};
@@ -13,7 +17,7 @@ use super::{ADMIN, Guarded, etcd_prefix, prefix, transactional};
 use crate::etcd::Fronts;
 use crate::etcd::calls::{Endpoint, Wire, base64};
 use crate::support::process::Limits;
-use crate::support::wait::until;
+use crate::support::wait::{TIMEOUT, until};
 use crate::support::{ClusterShape, run};
 
 /// So few files give each port 128 connections.
@@ -70,17 +74,41 @@ fn connections_without_a_login_keep_no_login_out() {
         let new = || Endpoint::new(&fronts.addresses[0], Wire::Grpc);
         let of_app = token(&fronts.at(0), "app", PASSWORD).await;
         let (mut leaked, mut watches) = (Vec::new(), Vec::new());
+        let first = new();
+        token(&first, "root", PASSWORD).await;
         for at in 0..200 {
-            let client = new();
-            if at < 40 {
-                watches.push(client.showing("token", &of_app).stream("watch", &[watch_of("a/1")]).await);
+            if at < 50 {
+                watches.push(new().showing("token", &of_app).stream("watch", &[watch_of("a/1")]).await);
                 next(watches.last_mut().unwrap()).await;
             } else {
-                passes(&client, "cluster/member/list", json!({})).await;
+                // It begins like a client of HTTP/2, and never logs in.
+                let mut idle = TcpStream::connect(&fronts.addresses[0]).await.unwrap();
+                let _some_are_refused = idle.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await;
+                let _some_are_refused = idle.read(&mut [0; 64]).await;
+                leaked.push(idle);
             }
-            leaked.push(client);
         }
-        let root = fronts.at(0).showing("authorization", &token(&fronts.at(0), "root", PASSWORD).await);
+        let login = async |name| {
+            let body = json!({ "name": name, "password": PASSWORD });
+            let answer = request(
+                &fronts.addresses[0],
+                Method::Post,
+                "/v3/auth/authenticate",
+                Some(body.to_string().into()),
+                TIMEOUT,
+                &Security::plain(),
+            )
+            .await;
+            let answer = answer.map_err(|error| error.to_string())?;
+            serde_json::from_slice::<Value>(&answer.body).map_err(|_| format!("status {}", answer.status))
+        };
+        let denial = until("app is told", async || login("app").await).await;
+        assert!(
+            denial["error"].as_str().unwrap().contains(r#""app" has its share of the etcd connections"#),
+            "{denial}"
+        );
+        let of_root = until("root logs in", async || login("root").await).await;
+        let root = first.showing("token", of_root["token"].as_str().unwrap());
         root.put("a/1", "v").await;
         for watch in &mut watches {
             assert!(next(watch).await["events"].is_array(), "a connection with a token has lost its place");
@@ -88,7 +116,7 @@ fn connections_without_a_login_keep_no_login_out() {
     });
 }
 
-fn watch_of(key: &str) -> serde_json::Value {
+fn watch_of(key: &str) -> Value {
     json!({ "create_request": { "key": base64(key) } })
 }
 

@@ -61,6 +61,13 @@ async fn turn_on_and_upgrade(guarded: &mut Guarded) {
         }
         guarded.cluster.leaders_known().await;
     }
+    // A store of the release would ignore a quota (J21).
+    let quota = ["quota", "set", "--prefix", "filled/", "1KiB"];
+    assert!(guarded.ctl(STORE, &quota).unwrap_err().contains("upgrade finish"));
+    guarded.ctl(STORE, &["upgrade", "finish", "--yes", "--timeout", "50"]).unwrap();
+    guarded.ctl(STORE, &["kv", "put", "filled/large", &"v".repeat(64 << 10)]).unwrap();
+    guarded.ctl(STORE, &quota).unwrap();
+    guarded.says(&["kv", "put", "filled/next", "v"], rights::QUOTA_EXCEEDED).await;
 }
 
 /// A server goes back when it is the only new one, and again when all are new.

@@ -11,6 +11,9 @@ pub const WAS_BANNED: &str = "was removed and banned by a recovery";
 
 /// The text of each refusal for a lack of rights begins so (J12). TiKV's protocol has no other place for a code.
 pub const DENIED: &str = "permission denied: ";
+/// Each refusal for a full prefix begins with this.
+#[doc(hidden)]
+pub const QUOTA_EXCEEDED: &str = "quota exceeded: ";
 
 /// A stable code for an error, for logs, metrics and tools; `RY-<area>-<number>`. `raftyard explain CODE` prints its
 /// cause and remedy.
@@ -119,7 +122,7 @@ pub enum RequestError {
         reason: String,
     },
     /// The request itself is wrong; repeating it changes nothing.
-    #[error("{}{reason}", if .reason.starts_with(DENIED) { "" } else { "invalid request: " })]
+    #[error("{}{reason}", if .reason.starts_with(DENIED) || .reason.starts_with(QUOTA_EXCEEDED) { "" } else { "invalid request: " })]
     Invalid {
         /// What is wrong, and what would be right.
         reason: String,

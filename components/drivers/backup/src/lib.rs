@@ -65,7 +65,7 @@ pub use meter::{MIN_RATE, OnProgress, Progress, Stage};
 pub use reader::Backup;
 pub use record::{Record, Row};
 pub use replay::pairs_at;
-pub use restore::{RestoreOptions, compare, restore};
+pub use restore::{RestoreOptions, compare, restore, restore_after};
 pub use sort::Scratch;
 pub use text::{FAILED_EXPORT, Notation, Records, TextOptions, json_member};
 pub use transfer::{ExportOptions, export, import};

@@ -69,6 +69,20 @@ pub async fn restore(
     scratch: &dyn Scratch,
     options: &RestoreOptions,
 ) -> Result<Contents> {
+    restore_after(cluster, backup, scratch, options, Box::pin(async {})).await
+}
+
+/// The same. `first` runs after all checks, and before the first write.
+///
+/// # Errors
+/// See [`restore`].
+pub async fn restore_after(
+    cluster: &ClusterAccess,
+    backup: &Backup<'_>,
+    scratch: &dyn Scratch,
+    options: &RestoreOptions,
+    first: futures::future::BoxFuture<'_, ()>,
+) -> Result<Contents> {
     let header = backup.header();
     let progress = options.progress.as_ref();
     if header.kind != cluster.kind() {
@@ -96,6 +110,7 @@ pub async fn restore(
     // Before the first write: a damaged backup must not cost the last copy of any data, nor leave a part of itself.
     let changed = backup.check(&entries, own.as_ref(), workers, progress).await?;
     let spaces = &changed | &spaces(cluster, backup, own.as_ref(), &range).await?;
+    first.await;
     let is_leased = Vec::from_iter(options.is_leased.clone());
     let mut restore =
         Restore { replace: options.replace, is_leased, workers, ..Restore::new(cluster, backup, scratch, pace) };

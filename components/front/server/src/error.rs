@@ -101,7 +101,7 @@ pub enum NodeError {
     /// Rights would end in silence (J22).
     #[error(
         "rights are on, and without TLS each machine that reaches the main port or the status port would be root: start with \
-         --certs-dir, or listen only on loopback"
+         --certs-dir, or listen only on loopback; `raftyard explain RY-SERVER-017` has the steps for a firewall"
     )]
     OpenPorts,
     /// The data directory belongs to another cluster.

@@ -209,8 +209,8 @@ impl Kind {
             Self::DiskFull | Self::DiskNearlyFull => "Enlarge the disk, or remove other programs' files; `raftyard ctl du` shows \
                 which keys take the space. Delete no file of the data directory.",
             Self::QuotaFull | Self::QuotaNearlyFull => "Raise the quota with `raftyard ctl quota set`, or let its application \
-                delete keys. Deleted keys count until GC.",
-            Self::RightsUnenforced => "Start all servers with --certs-dir. If a firewall protects these ports, accept them with \
+                delete keys. Deleted keys count until GC and a compaction; `raftyard ctl compact --prefix` runs both.",
+            Self::RightsUnenforced => "Give each server its --certs-dir; a change to TLS needs a stop of all servers. If a firewall protects these ports, accept them with \
                 `raftyard ctl auth enable --force`.",
             Self::StoreSilent => "Start it, or repair its network.",
             Self::StoreNotServing => "Wait if it starts or stops; otherwise read its log.",

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+pub use types::error::QUOTA_EXCEEDED;
 use types::units::Size;
 
 use crate::need::Shown;
@@ -12,8 +13,6 @@ use crate::policy::{ETCD_KEYS, Key, Policy};
 pub const MAX_QUOTAS: usize = 1024;
 /// The smallest quota. A smaller number probably lacks its unit.
 pub const MIN_QUOTA_BYTES: u64 = 1 << 10;
-/// Each refusal for a full prefix begins with this.
-pub const QUOTA_EXCEEDED: &str = "quota exceeded: ";
 
 /// A full prefix takes puts again below so many hundredths of its quota. Estimates swing a little.
 const REOPEN_PERCENT: u64 = 95;
@@ -28,6 +27,8 @@ pub struct Quota {
     pub bytes: u64,
     /// Whether puts are refused. The coordinator's leader sets this by its measurements.
     pub is_full: bool,
+    /// A timestamp of the last change of `is_full`.
+    pub since: u64,
 }
 
 impl Quota {
@@ -95,10 +96,17 @@ impl FullPrefixes {
     /// # Errors
     /// The sentence that refuses a put of this stored key.
     pub fn judge(&self, key: &[u8]) -> Result<(), String> {
+        self.judge_begun(key, u64::MAX)
+    }
+
+    /// The same for a transaction with this start. One that has begun before the prefix was full passes.
+    ///
+    /// # Errors
+    /// See [`judge`](Self::judge).
+    pub fn judge_begun(&self, key: &[u8], start_ts: u64) -> Result<(), String> {
         let behind = self.0.partition_point(|(prefix, _)| prefix.0 <= key);
-        let Some((prefix, quota)) = self.0[..behind].last().filter(|(prefix, _)| key.starts_with(&prefix.0)) else {
-            return Ok(());
-        };
+        let refuses = |(prefix, quota): &&(Key, Quota)| key.starts_with(&prefix.0) && start_ts >= quota.since;
+        let Some((prefix, quota)) = self.0[..behind].last().filter(refuses) else { return Ok(()) };
         Err(format!(
             "{QUOTA_EXCEEDED}{} has used its quota of {}: delete keys there and wait for GC, or ask for more with \
              `raftyard ctl quota set`",

@@ -9,8 +9,9 @@ use crate::support::{LEASES, Server, add_user, grant, key, right, scope, word};
 fn a_put_is_refused_exactly_below_the_full_prefixes() {
     for seed in 0..500 {
         let mut rng = Rng::new(seed);
-        let quota =
-            |rng: &mut Rng| (key([&b"p"[..], &word(rng)].concat()), Quota { bytes: 1024, is_full: rng.one_in(3) });
+        let quota = |rng: &mut Rng| {
+            (key([&b"p"[..], &word(rng)].concat()), Quota { bytes: 1024, is_full: rng.one_in(3), since: 7 })
+        };
         let policy = Policy { quotas: (0..6).map(|_| quota(&mut rng)).collect(), ..Policy::default() };
         assert_eq!(Policy::decode(&policy.encode()).unwrap(), policy);
         let rules = Rules::new(policy.clone());
@@ -18,6 +19,7 @@ fn a_put_is_refused_exactly_below_the_full_prefixes() {
             let put = [&b"p"[..], &word(&mut rng), &word(&mut rng)].concat();
             let is_full = policy.quotas.iter().any(|(prefix, quota)| quota.is_full && put.starts_with(&prefix.0));
             assert_eq!(rules.full_prefixes().judge(&put).is_err(), is_full, "seed {seed}: {put:?}");
+            assert_eq!([6, 7].map(|start| rules.full_prefixes().judge_begun(&put, start).is_err()), [false, is_full]);
         }
     }
 }
@@ -32,11 +34,11 @@ fn a_quota_has_bounds_and_only_a_larger_one_opens_its_prefix() {
         server.change(wrong).unwrap_err();
     }
     server.policy.quotas =
-        (0..MAX_QUOTAS).map(|at| (key(at.to_string()), Quota { bytes: 4096, is_full: true })).collect();
+        (0..MAX_QUOTAS).map(|at| (key(at.to_string()), Quota { bytes: 4096, is_full: true, since: 0 })).collect();
     server.change(set("a", 4096)).unwrap_err();
     for (bytes, is_full) in [(4096, true), (2048, true), (u64::MAX, false)] {
         server.change(set("7", bytes)).unwrap();
-        assert_eq!(server.policy.quotas[&key("7")], Quota { bytes, is_full });
+        assert_eq!(server.policy.quotas[&key("7")], Quota { bytes, is_full, since: 0 });
     }
 }
 

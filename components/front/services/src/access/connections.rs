@@ -1,17 +1,24 @@
 //! Counts each connection of a port in the share of its user (J19).
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 
 use axum::http::{Extensions, Uri};
 use parking_lot::Mutex;
-use rights::{Caller, Denial, Port, Share, Shares};
+use rights::{Denial, Port, Share, Shares};
 use tokio::sync::Notify;
 
 use super::{Access, Judge};
 
-/// Connections without a user get one in so many places of the port.
+/// Connections without a user always get one in so many places of the port.
 const SHARE_OF_STRANGERS: usize = 16;
+/// Where they may still log in, they also have a share under this name.
+const NO_LOGIN: &str = "(no login)";
+/// A machine pushes one of its own connections out at most so often. That one connects again at once, and must then be
+/// refused, so that it backs off.
+const PUSH_INTERVAL: Duration = Duration::from_millis(100);
 const STRANGERS: &str = "too many connections have no user: log in, or ask for `raftyard ctl user add USER`";
 
 /// The connections of one port.
@@ -19,13 +26,23 @@ struct Connections {
     judge: Judge,
     port: Port,
     shares: Shares,
-    /// Those without a user, the oldest first, and the number of the last one.
-    strangers: Mutex<(BTreeMap<u64, Arc<Login>>, u64)>,
+    strangers: Mutex<Strangers>,
+}
+
+/// The connections without a user.
+#[derive(Default)]
+struct Strangers {
+    /// By their numbers, so the oldest first.
+    machines: BTreeMap<Option<IpAddr>, BTreeMap<u64, Arc<Login>>>,
+    count: usize,
+    last_number: u64,
+    last_push: Option<Instant>,
 }
 
 /// Stands in the notes of a connection.
 #[derive(Default)]
 struct Login {
+    connections: OnceLock<Arc<Connections>>,
     /// The first user who has logged in on the connection, or has shown a token.
     user: OnceLock<Arc<str>>,
     /// Rings after that, and when a stranger loses its place.
@@ -46,8 +63,8 @@ struct Place {
     connections: Arc<Connections>,
     holder: Holder,
     _share: Option<Share>,
-    /// Its number among the strangers; 0 for any other.
-    number: u64,
+    /// Its machine and its number among the strangers.
+    stranger: Option<(Option<IpAddr>, u64)>,
 }
 
 impl Judge {
@@ -57,31 +74,40 @@ impl Judge {
         self.report(&shares);
         let connections = Arc::new(Connections { judge: self.clone(), port, shares, strangers: Mutex::default() });
         Arc::new(move |connection| {
-            let caller = connection.at_port(port);
-            let access = connections.judge.access(caller, Uri::from_static("/"));
+            let access = connections.judge.access(connection.at_port(port), Uri::from_static("/"));
             let login = connection.notes::<Login>();
-            let place = connections.enter(connections.holder(&access, &login), &access, &login)?;
+            login.connections.get_or_init(|| Arc::clone(&connections));
+            let place = connections.enter(connections.holder(&access, login.user.get()), &access, &login)?;
             Ok(Box::pin(place.keep(access, login)))
         })
     }
 }
 
 /// Lets the connection of a request count for a user who has a password.
-pub(crate) fn claim_connection(extensions: &Extensions, user: &Arc<str>) {
-    let Some(login) = extensions.get::<net::Caller>().map(net::Caller::notes::<Login>) else { return };
-    if login.user.get().is_none() && login.user.set(Arc::clone(user)).is_ok() {
-        login.bell.notify_one();
+///
+/// # Errors
+/// The user has its share. The connection then stays as it is: a closed one would come back at once.
+pub(crate) fn claim_connection(extensions: &Extensions, user: &Arc<str>) -> Result<(), String> {
+    let Some(connection) = extensions.get::<net::Caller>() else { return Ok(()) };
+    let login = connection.notes::<Login>();
+    let Some(connections) = login.connections.get().filter(|_| login.user.get().is_none()) else { return Ok(()) };
+    let access = connections.judge.access(connection.at_port(connections.port), Uri::from_static("/"));
+    let holder = connections.holder(&access, Some(user));
+    if holder != connections.holder(&access, None) {
+        connections.take(&holder, &access)?;
     }
+    login.user.get_or_init(|| Arc::clone(user));
+    login.bell.notify_one();
+    Ok(())
 }
 
 impl Connections {
     /// Also a server that does not know the present policy goes by its copy.
-    fn holder(&self, access: &Access, login: &Login) -> Holder {
+    fn holder(&self, access: &Access, login: Option<&Arc<str>>) -> Holder {
         let rules = self.judge.rules();
-        let shown = rules.rights_of(access.caller().unwrap_or(&Caller::default()));
-        let name = login.user.get().or(shown.shared_user());
-        match name.and_then(|name| Some((name, rules.policy().users.get(&**name)?))) {
-            _ if !rules.policy().enabled => Holder::Root,
+        let Some(caller) = access.caller().filter(|_| rules.policy().enabled) else { return Holder::Root };
+        let shown = rules.rights_of(caller);
+        match login.or(shown.shared_user()).and_then(|name| Some((name, rules.policy().users.get(&**name)?))) {
             Some((_, user)) if user.roles.contains(rights::ROOT) => Holder::Root,
             Some((name, _)) => Holder::User(Arc::clone(name)),
             None if shown.is_root() => Holder::Root,
@@ -89,36 +115,73 @@ impl Connections {
         }
     }
 
-    fn enter(self: &Arc<Self>, holder: Holder, access: &Access, login: &Arc<Login>) -> Result<Place, String> {
-        let user = if let Holder::User(user) = &holder { Some(user) } else { None };
-        let share = match self.shares.take(user, 1) {
-            Ok(share) => Some(share),
+    fn take(&self, holder: &Holder, access: &Access) -> Result<Option<Share>, String> {
+        let user = if let Holder::User(user) = holder { Some(user) } else { None };
+        match self.shares.take(user, 1) {
+            Ok(share) => Ok(Some(share)),
             // The port itself has a place for it.
-            Err(Denial::Full) => None,
+            Err(Denial::Full) => Ok(None),
             Err(Denial::Share(sentence)) => {
                 let name = user.map_or("", |name| name);
                 access.audit_refusal(&format!("the user {name:?} has its share of the {}", self.shares.what()));
-                return Err(sentence);
+                Err(sentence)
             }
-        };
-        let number = if holder == Holder::Stranger { self.add_stranger(access, login)? } else { 0 };
-        Ok(Place { connections: Arc::clone(self), holder, _share: share, number })
+        }
     }
 
-    fn add_stranger(&self, access: &Access, login: &Arc<Login>) -> Result<u64, String> {
-        let (strangers, last) = &mut *self.strangers.lock();
-        if strangers.len() >= self.shares.most().div_ceil(SHARE_OF_STRANGERS) {
-            // The new one may be about to log in, and may be root. Otherwise a refusal is better: its client backs off.
-            let rules = self.judge.rules();
-            if self.port != Port::Etcd || rules.policy().users.values().all(|user| user.password.is_none()) {
-                access.audit_refusal(&STRANGERS);
-                return Err(STRANGERS.to_owned());
-            }
-            strangers.pop_first().into_iter().for_each(|(_, oldest)| oldest.bell.notify_one());
+    fn enter(self: &Arc<Self>, holder: Holder, access: &Access, login: &Arc<Login>) -> Result<Place, String> {
+        let connections = Arc::clone(self);
+        if holder != Holder::Stranger {
+            return Ok(Place { connections, _share: self.take(&holder, access)?, holder, stranger: None });
         }
-        *last += 1;
-        strangers.insert(*last, Arc::clone(login));
-        Ok(*last)
+        let has_passwords = || self.judge.rules().policy().users.values().any(|user| user.password.is_some());
+        let may_log_in = self.port == Port::Etcd && has_passwords();
+        let share = may_log_in.then(|| self.shares.take(Some(&NO_LOGIN.into()), 1).ok()).flatten();
+        let machine = access.caller().and_then(|caller| Some(caller.address?.ip()));
+        let mut strangers = self.strangers.lock();
+        let has_room = share.is_some() || strangers.count < self.shares.most().div_ceil(SHARE_OF_STRANGERS);
+        // The new one may be root before its login.
+        if !(has_room || may_log_in && strangers.push_out(machine)) {
+            access.audit_refusal(&STRANGERS);
+            return Err(STRANGERS.to_owned());
+        }
+        let stranger = Some((machine, strangers.add(machine, login)));
+        let share = share.or_else(|| self.shares.take(None, 1).ok());
+        Ok(Place { connections, holder, _share: share, stranger })
+    }
+}
+
+impl Strangers {
+    fn add(&mut self, machine: Option<IpAddr>, login: &Arc<Login>) -> u64 {
+        self.count += 1;
+        self.last_number += 1;
+        self.machines.entry(machine).or_default().insert(self.last_number, Arc::clone(login));
+        self.last_number
+    }
+
+    fn remove(&mut self, (machine, number): (Option<IpAddr>, u64)) -> Option<Arc<Login>> {
+        let own = self.machines.get_mut(&machine)?;
+        let login = own.remove(&number)?;
+        if own.is_empty() {
+            self.machines.remove(&machine);
+        }
+        self.count -= 1;
+        Some(login)
+    }
+
+    /// Ends the oldest connection of the machine that has most, for a new one of `machine`.
+    fn push_out(&mut self, machine: Option<IpAddr>) -> bool {
+        let largest = self.machines.iter().max_by_key(|(_, own)| own.len());
+        let Some((&largest, Some(&oldest), most)) = largest.map(|(at, own)| (at, own.keys().next(), own.len())) else {
+            return false;
+        };
+        if self.machines.get(&machine).map_or(0, BTreeMap::len) + 1 >= most {
+            if self.last_push.is_some_and(|last| last.elapsed() < PUSH_INTERVAL) {
+                return false;
+            }
+            self.last_push = Some(Instant::now());
+        }
+        self.remove((largest, oldest)).inspect(|login| login.bell.notify_one()).is_some()
     }
 }
 
@@ -126,18 +189,21 @@ impl Place {
     /// Follows logins and policies. Completes when the connection has no place any more.
     async fn keep(mut self, mut access: Access, login: Arc<Login>) {
         let connections = Arc::clone(&self.connections);
+        let has_place = |(machine, number): (_, u64)| {
+            connections.strangers.lock().machines.get(&machine).is_some_and(|own| own.contains_key(&number))
+        };
         loop {
             tokio::select! {
                 () = access.changed() => {}
                 () = login.bell.notified() => {}
             }
-            let holder = connections.holder(&access, &login);
+            let holder = connections.holder(&access, login.user.get());
             if holder != self.holder {
                 // First: the old place must not count against the new one.
                 drop(self);
                 let Ok(place) = connections.enter(holder, &access, &login) else { return };
                 self = place;
-            } else if holder == Holder::Stranger && !connections.strangers.lock().0.contains_key(&self.number) {
+            } else if !self.stranger.is_none_or(has_place) {
                 return;
             }
         }
@@ -146,6 +212,26 @@ impl Place {
 
 impl Drop for Place {
     fn drop(&mut self) {
-        self.connections.strangers.lock().0.remove(&self.number);
+        self.stranger.and_then(|stranger| self.connections.strangers.lock().remove(stranger));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_machine_with_few_strangers_always_pushes_one_of_the_largest_out() {
+        let [leaky, other] = [1, 2].map(|last| Some(IpAddr::from([192, 0, 2, last])));
+        let mut strangers = Strangers::default();
+        (0..8).for_each(|_| _ = strangers.add(leaky, &Arc::default()));
+        assert!(strangers.push_out(leaky));
+        strangers.last_push = Some(Instant::now() + Duration::from_secs(3600));
+        assert!(!strangers.push_out(leaky));
+        while strangers.push_out(other) {
+            strangers.add(other, &Arc::default());
+        }
+        assert_eq!(Vec::from_iter(strangers.machines[&leaky].keys().copied()), [5, 6, 7, 8]);
+        assert_eq!(strangers.count, 7);
     }
 }

@@ -19,7 +19,6 @@ use parking_lot::Mutex;
 use prost::Message;
 use proto::etcdserverpb::{self as pb};
 use rights::{Need, Port};
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tonic::Status;
 
@@ -30,6 +29,7 @@ use super::memory::Pool;
 use super::needs::{Check, of_refusal, of_stream, revocation};
 use super::outbox::Outbox;
 use super::owners::Owners;
+use super::renewals::Renewals;
 use super::unary::{Call, judge};
 use super::wire::{Messages, Wire, status};
 use crate::access::{Access, claim_connection};
@@ -47,8 +47,6 @@ const MAX_LOGIN_BYTES: usize = 8 << 10;
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The most renewals of one stream that are in progress.
 const MAX_RENEWALS: usize = 4096;
-/// The same for all streams. Renewals that wait for a slow disk must leave room for other calls.
-pub(super) const MAX_SERVER_RENEWALS: usize = 8192;
 
 /// The parts of a server that the calls use.
 pub(crate) struct Service {
@@ -56,7 +54,7 @@ pub(crate) struct Service {
     pub(crate) activity: Arc<Activity>,
     pub(crate) outbox: Arc<Outbox>,
     pub(crate) member: Arc<Member>,
-    pub(crate) renewals: Semaphore,
+    pub(super) renewals: Renewals,
     /// The memory for the answers about ranges, and that for all others.
     pub(super) lists: Pool,
     pub(super) singles: Pool,
@@ -154,7 +152,7 @@ impl Service {
         if let Some(user) =
             admitted.as_ref().ok().filter(|_| shown.is_some()).and_then(|access| access.rights().shared_user())
         {
-            claim_connection(request.extensions(), user);
+            claim_connection(request.extensions(), user).map_err(|sentence| status(&Error::Exhausted(sentence)))?;
         }
         admitted.map_err(|refusal| self.member.failure(&of_refusal(refusal)))
     }
@@ -351,7 +349,7 @@ fn keep_alive(service: Arc<Service>, mut caller: Caller, request: Request) -> Bo
         let caller = caller.clone();
         // A task, because a renewal must end and give its ticket back also when its client reads no answers.
         let renewal = tokio::spawn(async move {
-            let _place = service.renewals.acquire().await;
+            let _place = service.renewals.enter(caller.access.rights()).await;
             let (answer, _) =
                 service.serve::<pb::LeaseKeepAliveRequest, _>(caller, message?, encoded::<_, true>).await?;
             Ok::<_, Status>(answer)
@@ -409,7 +407,7 @@ fn authenticate(service: Arc<Service>, caller: Caller, request: Request) -> BoxF
             wire.decode(service.bounded_message(wire, request, MAX_LOGIN_BYTES).await?)?;
         let name = login.name.as_str().into();
         let token = service.auth.log_in(&access, login).await.map_err(|error| status(&error))?;
-        claim_connection(&extensions, &name);
+        claim_connection(&extensions, &name).map_err(|sentence| status(&Error::Exhausted(sentence)))?;
         Ok(wire.answer(wire.encode(&pb::AuthenticateResponse { header: service.member.front.header(), token }, false)))
     })
 }

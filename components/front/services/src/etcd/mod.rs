@@ -20,6 +20,7 @@ mod memory;
 mod needs;
 mod outbox;
 mod owners;
+mod renewals;
 mod routes;
 mod unary;
 mod wire;

@@ -24,6 +24,7 @@ use super::member::Member;
 use super::memory::Pool;
 use super::outbox::Outbox;
 use super::owners::Owners;
+use super::renewals::Renewals;
 use super::wire::{Wire, status};
 use crate::access::Judge;
 use crate::activity::Activity;
@@ -56,7 +57,7 @@ pub fn routes(
     judge.report(front.watchers());
     let outbox = Outbox::new(front.config().ring_bytes, front.metrics(), Arc::clone(&activity));
     let service = Arc::new(Service {
-        renewals: tokio::sync::Semaphore::new(super::calls::MAX_SERVER_RENEWALS),
+        renewals: Renewals::new(),
         lists: Pool::new(Arc::clone(&bounds.answers)),
         singles: Pool::new(bounds.answers.quarter()),
         owners: Owners::start(front.clone(), &judge, max_leases),

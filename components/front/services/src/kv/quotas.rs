@@ -5,7 +5,10 @@ use proto::kvrpcpb::{Mutation, Op};
 use proto::log::{Command, command, operation};
 use proto::txn::CommandResponse;
 use rights::Rules;
-use types::RequestError;
+use types::{RequestError, Timestamp};
+
+/// A mark reaches the stores within two seconds.
+const SPREAD: Timestamp = Timestamp::from_parts(2000, 0);
 
 /// Judges a raw write.
 pub(super) fn judge_raw(rules: &Rules, command: &Command) -> Result<(), RequestError> {
@@ -23,22 +26,26 @@ pub(super) fn judge_raw(rules: &Rules, command: &Command) -> Result<(), RequestE
 
 /// The outcome of a client's request that is not served; `None` for one that passes.
 pub(super) fn refusal(rules: &Rules, request: &Request) -> Option<Result<Answer, RequestError>> {
-    let judge = |key: &[u8]| {
+    let judge = |key: &[u8], start_ts| {
         // A renewal or a revoke rewrites the countdown of its lease.
         let is_countdown = || rules.policy().split_record(key).is_some_and(|(_, rest)| rest.starts_with(b"r/"));
-        rules.full_prefixes().judge(key).err().filter(|_| !is_countdown())
+        rules.full_prefixes().judge_begun(key, start_ts).err().filter(|_| !is_countdown())
     };
-    let judge_puts = |mutations: &[Mutation]| {
-        mutations.iter().filter(|it| matches!(it.op(), Op::Put | Op::Insert)).find_map(|put| judge(&put.key))
+    let judge_puts = |mutations: &[Mutation], start_ts| {
+        mutations.iter().filter(|it| matches!(it.op(), Op::Put | Op::Insert)).find_map(|put| judge(&put.key, start_ts))
     };
     match request {
         Request::Prewrite(prewrite) => {
-            judge_puts(&prewrite.mutations).map(|reason| Err(RequestError::Invalid { reason }))
+            // An earlier copy may have passed while the mark was on its way, and may have committed its transaction.
+            let is_repeat = prewrite.context.as_ref().is_some_and(|context| context.is_retry_request);
+            let start_ts = prewrite.start_version.saturating_sub(if is_repeat { SPREAD.get() } else { 0 });
+            judge_puts(&prewrite.mutations, start_ts).map(|reason| Err(RequestError::Invalid { reason }))
         }
-        Request::Command(command) if !command.is_renewal => {
+        Request::Command(command) => {
             let mut keys = command.keys.iter().chain(command.ranges.iter().map(|range| &range.start_key));
-            let may_put = judge_puts(&command.mutations).is_some()
-                || command.mutations.is_empty() && keys.any(|key| judge(key).is_some());
+            let is_procedure = command.mutations.is_empty() && !command.is_renewal;
+            let may_put = judge_puts(&command.mutations, u64::MAX).is_some()
+                || is_procedure && keys.any(|key| judge(key, u64::MAX).is_some());
             // The client then runs the command as a transaction, whose prewrite names its puts (J13).
             may_put.then(|| Ok(Answer::Command(CommandResponse::default())))
         }

@@ -88,6 +88,16 @@ impl Exchange for TimestampExchange {
     }
 }
 
+impl Bridge {
+    /// A new timestamp.
+    ///
+    /// # Errors
+    /// When this process does not lead the coordinator.
+    pub async fn timestamp(&self) -> Result<Timestamp, CoordinatorError> {
+        take(self, 1).await
+    }
+}
+
 /// The oldest among the newest timestamps of all who give them: there is one, so it is simply a timestamp.
 pub(super) async fn min_timestamp(bridge: Bridge, _: pdpb::GetMinTsRequest) -> Result<pdpb::GetMinTsResponse, Refusal> {
     let newest = take(&bridge, 1).await?;

@@ -15,6 +15,7 @@ const MAX_COMPACTED_BYTES: u64 = 1 << 30;
 /// The pause after a compaction is so many times as long as the compaction, and at least so long.
 const PAUSE_FACTOR: u32 = 20;
 const MIN_PAUSE: Duration = Duration::from_secs(10);
+const MAX_PAUSE: Duration = Duration::from_secs(600);
 
 fn stored(kind: ClusterKind, prefix: &[u8]) -> KeyRange {
     let (borders, plain) = (Borders::of(kind), KeyRange::prefix(prefix));
@@ -65,9 +66,18 @@ pub fn led_sizes(store: &StoreHandle, prefixes: &[Bytes]) -> engine::Result<Vec<
 /// get one.
 #[derive(Default)]
 pub struct Reclaimer {
-    /// The count of deletes at each prefix's last compaction, and the time of that compaction.
-    compacted: BTreeMap<Bytes, (u64, Instant)>,
+    compacted: BTreeMap<Bytes, Compacted>,
     pause_end: Option<Instant>,
+}
+
+/// The last compaction of a prefix.
+#[derive(Clone, Copy)]
+struct Compacted {
+    /// The count of deletes before it. It includes those of other keys in the same regions.
+    deletes: u64,
+    /// So the pause doubles each time that a compaction frees nothing.
+    pause: Duration,
+    due: Instant,
 }
 
 impl Reclaimer {
@@ -83,13 +93,18 @@ impl Reclaimer {
         }
         let changed = full.iter().filter_map(|prefix| {
             let range = stored(store.kind(), prefix);
-            let (deletes, last) = (store.deletes_near(&range), self.compacted.get(prefix));
-            last.is_none_or(|(then, _)| *then != deletes).then(|| (last.map(|(_, at)| *at), prefix, range, deletes))
+            let (deletes, last) = (store.deletes_near(&range), self.compacted.get(prefix).copied());
+            last.is_none_or(|last| last.deletes != deletes && last.due <= began)
+                .then_some((last, prefix, range, deletes))
         });
-        let Some((_, prefix, range, deletes)) = changed.min_by_key(|(at, ..)| *at) else { return Ok(()) };
-        self.compacted.insert(prefix.clone(), (deletes, began));
-        let is_small = store.engines().state.approximate_bytes(&range).is_ok_and(|bytes| bytes <= MAX_COMPACTED_BYTES);
-        let outcome = if is_small { store.compact(&range) } else { Ok(()) };
+        let next = changed.min_by_key(|(last, ..)| last.map(|last| last.due));
+        let Some((last, prefix, range, deletes)) = next else { return Ok(()) };
+        let size = || store.engines().state.approximate_bytes(&range).unwrap_or(u64::MAX);
+        let before = size();
+        let outcome = if before <= MAX_COMPACTED_BYTES { store.compact(&range) } else { Ok(()) };
+        let in_vain = last.filter(|_| size() > before - before / 100);
+        let pause = in_vain.map_or(MIN_PAUSE, |last| (2 * last.pause).min(MAX_PAUSE));
+        self.compacted.insert(prefix.clone(), Compacted { deletes, pause, due: began + pause });
         self.pause_end = Some(Instant::now() + (PAUSE_FACTOR * began.elapsed()).max(MIN_PAUSE));
         outcome
     }

@@ -41,7 +41,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 #[derive(Clone)]
 pub(crate) struct Changes {
     pub(super) keeper: PolicyKeeper,
-    bridge: Bridge,
+    pub(super) bridge: Bridge,
     lease_prefix: String,
     /// Held from the reading of the policy to the write of the next one.
     turn: Arc<Mutex<()>>,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use proto::cluster::{PrefixSizes, Prefixes};
-use rights::{Key, NamedPrefix, Quota};
+use rights::{Key, NamedPrefix, Policy, Quota};
 use services::usage::quotas::{Reclaimer, is_covered, led_sizes};
 use slog::{info, warn};
 use tokio::task::spawn_blocking;
@@ -124,13 +124,17 @@ impl Changes {
     }
 
     async fn turn_marks(&self, turned: &[(Key, Quota)]) {
-        let marked = self.amend(|policy| {
-            // An operator may have changed a quota since the measurement.
-            for (prefix, measured) in turned {
-                let same = policy.quotas.get_mut(prefix).filter(|quota| *quota == measured);
-                same.into_iter().for_each(|quota| quota.is_full = !quota.is_full);
-            }
-        });
+        let marked = async {
+            let since = self.bridge.timestamp().await.map_err(|error| error.to_string())?.get();
+            let turn = |policy: &mut Policy| {
+                // An operator may have changed a quota since the measurement.
+                for (prefix, measured) in turned {
+                    let same = policy.quotas.get_mut(prefix).filter(|quota| *quota == measured);
+                    same.into_iter().for_each(|quota| *quota = Quota { is_full: !quota.is_full, since, ..*quota });
+                }
+            };
+            self.amend(turn).await
+        };
         let logger = &self.keeper.logger;
         if let Err(cause) = marked.await {
             return warn!(logger, "the full prefixes cannot be marked: see `raftyard ctl health`"; "cause" => cause);
@@ -153,7 +157,7 @@ mod tests {
     #[test]
     fn a_sum_with_a_gap_or_an_overlap_changes_no_mark_at_once() {
         let full = |is_full, bytes, is_exact, was_above| {
-            Sum { bytes, is_exact }.makes_full(Quota { bytes: 100, is_full }, was_above)
+            Sum { bytes, is_exact }.makes_full(Quota { bytes: 100, is_full, since: 0 }, was_above)
         };
         assert!(!full(false, 99, true, true) && full(false, 100, true, false));
         assert!(full(true, 95, true, false) && !full(true, 94, true, true));

@@ -29,8 +29,8 @@ const RANGE_UNITS: usize = 8;
 /// not hold the user's other requests up. The period of scans grows with their time.
 const PERIOD: Duration = Duration::from_millis(250);
 const MAX_PERIOD: Duration = Duration::from_secs(5);
-/// The waiting requests of one lane take one in so many parts of the server's bounds.
-const SHARE_OF_BOUNDS: usize = 8;
+/// The requests of one lane take so many eighths of the server's bounds. The next user may come at any moment.
+const EIGHTHS_OF_BOUNDS: usize = 3;
 /// From so many users on, the lanes without a request are dropped.
 const MAX_USERS: usize = 4096;
 
@@ -76,7 +76,9 @@ struct Load {
     period: u64,
     period_end: Instant,
     waiting: usize,
-    waiting_bytes: usize,
+    /// All requests that wait or run, and their bytes.
+    requests: usize,
+    bytes: usize,
     /// The mean time of the last scans; `None` in the other lane.
     scan_time: Option<Duration>,
 }
@@ -85,6 +87,7 @@ struct Load {
 pub(crate) struct Turn {
     lane: Arc<Lane>,
     units: usize,
+    bytes: usize,
     period: u64,
     began: Instant,
 }
@@ -134,26 +137,27 @@ impl Fairness {
         drop(users);
         let window = self.config.user_requests;
         let mut load = lane.load.lock();
+        let has_room = load.requests < self.config.max_requests / 8 * EIGHTHS_OF_BOUNDS
+            && load.bytes + bytes <= self.config.max_write_bytes / 8 * EIGHTHS_OF_BOUNDS;
+        if load.requests > 0 && !has_room {
+            return Entry::Never(RequestError::ServerIsBusy {
+                reason: "the store works on too many requests of this user",
+            });
+        }
         if load.waiting == 0
             && let Some(units) = load.begin(cost, bytes, is_shared.then_some(window), now)
         {
             let period = load.period;
             drop(load);
-            return Entry::Now(Some(Turn { lane, units, period, began: now }));
-        }
-        let has_room = load.waiting < self.config.max_requests / SHARE_OF_BOUNDS
-            && load.waiting_bytes + bytes <= self.config.max_write_bytes / SHARE_OF_BOUNDS;
-        if load.waiting > 0 && !has_room {
-            return Entry::Never(RequestError::ServerIsBusy {
-                reason: "too many requests of this user wait for their turn",
-            });
+            return Entry::Now(Some(Turn { lane, units, bytes, period, began: now }));
         }
         let ticket = match self.admission.admit(bytes) {
             Ok(ticket) => ticket,
             Err(busy) => return Entry::Never(busy),
         };
         load.waiting += 1;
-        load.waiting_bytes += bytes;
+        load.requests += 1;
+        load.bytes += bytes;
         drop(load);
         let (users, user) = (Arc::clone(&self.users), Arc::clone(user));
         Entry::Later(Box::new(Waiter { lane, users, user, window, cost, bytes, _ticket: ticket }))
@@ -182,7 +186,8 @@ impl Users {
         }
         // The first scans count as long ones.
         let lanes = [None, Some(MAX_SCAN_UNITS * TIME_PER_UNIT)].map(|scan_time| {
-            let load = Load { running: [0; 2], period: 0, period_end: now, waiting: 0, waiting_bytes: 0, scan_time };
+            let load =
+                Load { running: [0; 2], period: 0, period_end: now, waiting: 0, requests: 0, bytes: 0, scan_time };
             Arc::new(Lane { load: Mutex::new(load), first: tokio::sync::Mutex::default(), freed: Notify::new() })
         });
         Arc::clone(&self.lanes.entry(Arc::clone(user)).or_insert(lanes)[usize::from(is_scan)])
@@ -210,6 +215,8 @@ impl Load {
             return None;
         }
         self.running[0] += units;
+        self.requests += 1;
+        self.bytes += bytes;
         Some(units)
     }
 }
@@ -224,7 +231,7 @@ impl Waiter {
             let period_end = {
                 let mut load = lane.load.lock();
                 if let Some(units) = load.begin(self.cost, self.bytes, window, now) {
-                    return Turn { lane: Arc::clone(lane), units, period: load.period, began: now };
+                    return Turn { lane: Arc::clone(lane), units, bytes: self.bytes, period: load.period, began: now };
                 }
                 load.period_end
             };
@@ -242,13 +249,16 @@ impl Drop for Waiter {
     fn drop(&mut self) {
         let mut load = self.lane.load.lock();
         load.waiting -= 1;
-        load.waiting_bytes -= self.bytes;
+        load.requests -= 1;
+        load.bytes -= self.bytes;
     }
 }
 
 impl Drop for Turn {
     fn drop(&mut self) {
         let mut load = self.lane.load.lock();
+        load.requests -= 1;
+        load.bytes -= self.bytes;
         let age = (load.period - self.period) as usize;
         load.running.get_mut(age).into_iter().for_each(|running| *running -= self.units);
         load.scan_time = load.scan_time.map(|mean| (3 * mean + self.began.elapsed()) / 4);
@@ -274,7 +284,7 @@ mod tests {
 
     impl Server {
         fn at(now: Instant) -> Self {
-            let config = KvConfig { max_requests: 32, ..KvConfig::default() };
+            let config = KvConfig { max_requests: 4096, ..KvConfig::default() };
             Self { fairness: Fairness::new(&Arc::new(Admission::new(&config)), config), now }
         }
 
@@ -316,7 +326,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_full_lane_holds_up_no_other_lane_and_has_a_bounded_queue() {
+    async fn a_full_lane_holds_up_no_other_lane_and_keeps_its_order() {
         // No period ends during the test.
         let server = Server::at(Instant::now() + Duration::from_secs(3600));
         server.be_active("blog");
@@ -330,10 +340,18 @@ mod tests {
         // A new request does not pass one that waits.
         let others = [(); 3].map(|()| server.enter("shop", Cost::Keys, 0));
         assert!(others.iter().all(|entry| matches!(entry, Entry::Later(_))));
-        assert!(matches!(server.enter("shop", Cost::Keys, 0), Entry::Never(_)));
         assert!(first.now_or_never().is_some());
         drop(others);
         assert_eq!(server.window(Cost::Keys, 0), 1);
+    }
+
+    #[test]
+    fn a_user_leaves_most_of_the_bounds_also_while_it_is_alone() {
+        let server = Server::at(Instant::now());
+        for (bytes, most) in [(0, 1536), (1 << 20, 192), (1 << 30, 1)] {
+            let entries = Vec::from_iter((0..2000).map(|_| server.enter("shop", Cost::Keys, bytes)));
+            assert_eq!(entries.iter().position(|entry| matches!(entry, Entry::Never(_))), Some(most));
+        }
     }
 
     #[tokio::test]

@@ -12,9 +12,9 @@ use store::MemoryBudget;
 use types::{ClusterKind, Instant, RequestError, RequestHeader, Responder};
 
 use super::attachment::{Submission, Transactions};
+use super::messages;
 use super::outcome::for_client;
 use super::range_deletes::delete_range;
-use super::{messages, needs};
 use crate::access::Access;
 use crate::activity::{Report, Source};
 use crate::config::RangeDeletes;
@@ -112,8 +112,8 @@ impl Evaluator {
         conditions: &Conditions,
     ) -> Option<Result<Answer, RequestError>> {
         let rules = self.judge.rules_with_full_prefix()?;
-        // A store has judged its own client already. A repeated prewrite may belong to a committed transaction (J12).
-        if matches!(conditions.source, Source::Inner) || needs::may_repeat_prewrite(&self.judge, request) {
+        // A store has judged its own client already.
+        if matches!(conditions.source, Source::Inner) {
             return None;
         }
         let outcome = quotas::refusal(&rules, request)?;

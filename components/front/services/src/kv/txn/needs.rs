@@ -10,7 +10,7 @@ use proto::txn::{ChangesRequest, CommandRequest, PollRequest};
 use rights::{Keys, Need, Refusal};
 use types::{KeyRange, RequestError};
 
-use crate::access::{Access, Judge};
+use crate::access::Access;
 use crate::kv::evaluate::refused;
 use crate::kv::raw::needs::confine;
 
@@ -156,18 +156,16 @@ fn mutate(access: &Access, mutations: &[Mutation]) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Whether a request may repeat a prewrite that an earlier policy has let pass.
-pub(super) fn may_repeat_prewrite(judge: &Judge, request: &Request) -> bool {
-    let Request::Prewrite(prewrite) = request else { return false };
-    prewrite.context.as_ref().is_some_and(|context| context.is_retry_request) && judge.age() < LONGEST_REPEAT
-}
-
 /// A refusal for one of TiKV's clients, which must not take it for "not committed" (J12).
 pub(super) fn refusal_for_tikv(access: &Access, request: &Request, refusal: Refusal) -> RequestError {
     let may_be_committed = match request {
         // client-go overlooks the error of that check, and takes the missing locks for a rollback.
         Request::Commit(_) | Request::CheckSecondaryLocks(_) => true,
-        _ => access.issuer().is_some_and(|judge| may_repeat_prewrite(judge, request)),
+        Request::Prewrite(prewrite) => {
+            prewrite.context.as_ref().is_some_and(|context| context.is_retry_request)
+                && access.issuer().is_some_and(|judge| judge.age() < LONGEST_REPEAT)
+        }
+        _ => false,
     };
     if may_be_committed && !matches!(refusal, Refusal::ReadOnly(_) | Refusal::UnknownPolicy) {
         IN_DOUBT
