@@ -228,6 +228,7 @@ mod tests {
             include_str!("../docs/diagnosing.md"),
             include_str!("../docs/reference/coordinators.md"),
             include_str!("../docs/rights.md"),
+            include_str!("../docs/sharing.md"),
             include_str!("../docs/tour.md"),
             include_str!("../README.md"),
         ];

@@ -49,7 +49,9 @@ pub async fn run(
     answer["exact"] = usage.is_exact(&prefix).into();
     let mut parts = vec![prefixes(&usage, output, is_exact)];
     if !usage.quotas.is_empty() {
-        parts.push(super::auth::quota_table(&usage.quotas, output.keys));
+        // The table has the flags of `ctl quota`, which takes escapes.
+        let keys = if output.keys == Notation::Hex { Notation::Hex } else { Notation::Escaped };
+        parts.push(super::auth::quota_table(&usage.quotas, keys));
         notes.push("USED and QUOTA count one replica, with old versions.".to_owned());
     }
     parts.extend([stores(&usage.stores), notes.join("\n")]);

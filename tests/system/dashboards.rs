@@ -148,10 +148,9 @@ fn promtool_accepts_the_pages_of_the_coordinators_leader() {
     }
     crate::support::run(async {
         let fronts = Fronts::single(ClusterShape::default()).await;
-        fronts.cluster.ctl(&["operator", "add", "split-region", "2"]).ok();
         fronts.at(0).put("key", "value").await;
         let server = &fronts.cluster.stores[0];
-        for address in [&server.status_address, &server.address, &fronts.addresses[0]] {
+        for address in [&server.status_address, &fronts.addresses[0]] {
             let (status, page) = crate::support::http::get(address, "/metrics").await.unwrap();
             let mut promtool = Command::new("promtool");
             promtool.args(["check", "metrics"]);

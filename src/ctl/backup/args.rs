@@ -49,8 +49,8 @@ pub struct RestoreArgs {
     /// The most bytes that are written in a second, such as 100MB; 0 for no limit.
     #[arg(long, value_name = "SIZE", default_value = "0", value_parser = size)]
     pub rate: u64,
-    /// Leave out the backup's users, roles and quotas. Otherwise a restore of all keys gives them to a cluster that has
-    /// none, and turns rights on if they were on.
+    /// Leave out the backup's users, roles and quotas. Otherwise a restore of all keys gives the users to a cluster
+    /// that has none, turns rights on there if they were on, and adds missing quotas.
     #[arg(long)]
     pub no_users: bool,
     #[command(flatten)]

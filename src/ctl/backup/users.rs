@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use types::KeyRange;
 
 use crate::ctl::error::CtlError;
+use crate::ctl::output::bytes;
 use crate::hints::tell;
 
 /// What a backup knows of its cluster's rights.
@@ -102,12 +103,22 @@ impl<'a> Restore<'a> {
         };
         for QuotaUsage { prefix, quota, used_bytes } in &state.quotas {
             let part = KeyRange::prefix(&prefix.0).intersect(range);
-            // The keys that a restore replaces count until GC.
-            if !part.is_empty() && quota.is_full_at(used_bytes.unwrap_or(0).saturating_add(backup.bytes_for(&part))) {
+            if part.is_empty() {
+                continue;
+            }
+            let (keys, remedy) = (NamedPrefix(&prefix.0), "run `raftyard ctl quota remove` for it first");
+            if quota.is_full {
                 return Err(CtlError::Usage(format!(
-                    "the quota of {} could stop the restore halfway: run `raftyard ctl quota remove` for it, and set it again afterwards",
-                    NamedPrefix(&prefix.0)
+                    "{keys} has used its quota, and would refuse the restore: {remedy}"
                 )));
+            }
+            // The replaced keys count until GC. The backup's figure is a bound: whole files, without compression.
+            let most = used_bytes.unwrap_or(0).saturating_add(backup.bytes_for(&part));
+            if quota.is_full_at(most) {
+                let (most, size) = (bytes(most), bytes(quota.bytes));
+                tell(&format!(
+                    "warning: {keys} may grow to {most}, and its quota of {size} may stop the restore halfway: {remedy}"
+                ));
             }
         }
         let present = state.policy;
@@ -152,16 +163,18 @@ impl<'a> Restore<'a> {
 
     /// The quotas come last, because they could refuse the data. Gives the result in words.
     pub async fn after_data(mut self) -> String {
-        if let Err(cause) = self.enable().await {
-            tell(&format!("warning: rights cannot be turned on: {cause}"));
-        }
-        let quotas = self.wanted().filter(|_| self.present.quotas.is_empty()).unwrap_or_default().quotas;
+        let mut quotas = self.wanted().unwrap_or_default().quotas;
+        quotas.retain(|prefix, _| !self.present.quotas.contains_key(prefix));
         for (prefix, quota) in quotas {
             let change = Change::SetQuota { prefix, bytes: quota.bytes };
             match self.change(change.clone()).await {
                 Ok(()) => tell(&format!("as in the backup: {change}")),
                 Err(cause) => tell(&format!("warning: the restore could not {change}: {cause}")),
             }
+        }
+        // After the quotas: this command's certificate may not be root from here on.
+        if let Err(cause) = self.enable().await {
+            tell(&format!("warning: rights cannot be turned on: {cause}"));
         }
         if self.saved.were_rights_on && !self.present.enabled {
             tell(
@@ -170,7 +183,9 @@ impl<'a> Restore<'a> {
             );
         }
         let users = match (self.has_restored, &self.saved.policy) {
-            (true, _) => "users and roles are restored, as of the backup's start",
+            (true, _) => {
+                "users and roles are restored as they were at the start of the full backup, so check `raftyard ctl auth show`"
+            }
             (false, Some(_)) => "the backup's users and roles are not restored, and the cluster's own ones stay",
             (false, None) => "the backup has no users and roles",
         };

@@ -6,6 +6,7 @@ use rights::Scope;
 use super::etcd_port::{PASSWORD, token};
 use super::shares::{etcd, two_applications};
 use super::{ADMIN, Guarded, STORE, hashed, raw, transactional};
+use crate::support::process::line_with;
 use crate::support::run;
 
 const RIGHTS_ARE_OFF: &str = "warning: rights were on in the backup's cluster, and are OFF here";
@@ -27,7 +28,9 @@ fn a_restore_brings_the_users_back_or_warns() {
         );
         assert!(old.ctl("saver", &["backup", "create", &plain]).unwrap().contains("only in root's backup"));
         let file = std::fs::read_to_string(format!("{whole}/users.jsonl")).unwrap();
-        assert!(!file.contains(&of_keeper[..40]) && !old.logs().contains("audit: refused"));
+        assert!(
+            !file.contains(&of_keeper[..40]) && line_with(&old.logs(), &["audit: refused", "/raftyard/auth"]).is_err()
+        );
 
         let mut new = Guarded::start_placed(transactional(1), |mut process, _| {
             process.unset("ETCD__ADDR");

@@ -74,9 +74,12 @@ fn a_full_prefix_takes_reads_deletes_renewals_and_begun_commits() {
         let (client, db) = (etcd(&guarded, "shop"), connect(&guarded, "shop", Some("shop")).await.unwrap());
         let lease = db.lease(Duration::from_secs(600)).await.unwrap();
         passes(&client, "lease/grant", json!({ "ID": 7, "TTL": 600 })).await;
-        db.put("shop/large", noise(100 << 10)).await.unwrap();
+        // An estimate may miss one block of each file.
+        for at in 0..20 {
+            db.put(format!("shop/{at}"), noise(20 << 10)).await.unwrap();
+            client.put(&format!("shop/{at}"), &noise(20 << 10)).await;
+        }
         db.put("shop/small", "v").await.unwrap();
-        client.put("shop/large", &noise(100 << 10)).await;
         client.put("shop/small", "v").await;
 
         let region = guarded.cluster.route(b"shop/begun").await.0.descriptor;

@@ -208,8 +208,6 @@ impl Kind {
                 wrong one. See \"Replicas differ\" in docs/alerts.md.",
             Self::DiskFull | Self::DiskNearlyFull => "Enlarge the disk, or remove other programs' files; `raftyard ctl du` shows \
                 which keys take the space. Delete no file of the data directory.",
-            Self::QuotaFull | Self::QuotaNearlyFull => "Raise the quota with `raftyard ctl quota set`, or let its application \
-                delete keys. Deleted keys count until GC and a compaction; `raftyard ctl compact --prefix` runs both.",
             Self::RightsUnenforced => "Give each server its --certs-dir; a change to TLS needs a stop of all servers. If a firewall protects these ports, accept them with \
                 `raftyard ctl auth enable --force`.",
             Self::StoreSilent => "Start it, or repair its network.",
@@ -233,7 +231,7 @@ impl Kind {
             | Self::PolicyLate | Self::TtlMissing | Self::ClockDiffers | Self::TimestampsAhead | Self::LowOnSpace
             | Self::StoreSheds | Self::RuleUnmet | Self::SchedulersWait | Self::BackupBehind | Self::HoldForgotten
             | Self::SafePointStill | Self::BlobGarbageStays | Self::ExpiryBehind | Self::CertificateExpires
-            | Self::NotChecked | Self::ShareUsed => return None,
+            | Self::NotChecked | Self::ShareUsed | Self::QuotaFull | Self::QuotaNearlyFull => return None,
         })
     }
 }

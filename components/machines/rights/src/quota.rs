@@ -107,8 +107,9 @@ impl FullPrefixes {
         let behind = self.0.partition_point(|(prefix, _)| prefix.0 <= key);
         let refuses = |(prefix, quota): &&(Key, Quota)| key.starts_with(&prefix.0) && start_ts >= quota.since;
         let Some((prefix, quota)) = self.0[..behind].last().filter(refuses) else { return Ok(()) };
+        let history = if prefix.0.starts_with(ETCD_KEYS) { ", compact the history," } else { "" };
         Err(format!(
-            "{QUOTA_EXCEEDED}{} has used its quota of {}: delete keys there and wait for GC, or ask for more with \
+            "{QUOTA_EXCEEDED}{} has used its quota of {}: delete keys there{history} and wait for GC, or ask for more with \
              `raftyard ctl quota set`",
             NamedPrefix(&prefix.0),
             Size(quota.bytes)

@@ -205,7 +205,8 @@ mod tests {
         assert_eq!(chosen, fitted("", 64, 256 << 10).chosen);
         let store = config.store_config(0);
         assert_eq!((config.server.grpc_threads, store.apply_pollers, store.reads.quick_threads), (16, 4, 16));
-        assert_eq!((config.state_engine.block_cache_bytes, config.kv_config()), (48 << 30, KvConfig::default()));
+        let kv = KvConfig { user_requests: 512, ..KvConfig::default() };
+        assert_eq!((config.state_engine.block_cache_bytes, config.kv_config()), (48 << 30, kv));
         let table = toml::Table::try_from(config).unwrap();
         for (key, value) in chosen {
             assert_eq!(known::find(&table, key).unwrap().to_string(), value, "{key}");

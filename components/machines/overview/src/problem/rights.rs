@@ -35,12 +35,17 @@ fn quotas(poll: &Poll) -> impl Iterator<Item = Problem> {
     told.into_iter().flat_map(|now| &now.quotas).take(NAMED).map(|QuotaUsage { prefix, quota, used_bytes }| {
         let keys = capital(&NamedPrefix(&prefix.0).to_string());
         let (used, size) = (Size(used_bytes.unwrap_or(0)), Size(quota.bytes));
-        match quota.is_full {
-            true => {
-                Problem::new(Kind::QuotaFull, format!("{keys} takes no puts: it has {used}, and its quota is {size}."))
-            }
-            false => Problem::new(Kind::QuotaNearlyFull, format!("{keys} has {used} of its quota of {size}.")),
-        }
+        let (kind, state) = match quota.is_full {
+            true => (Kind::QuotaFull, format!("takes no puts: it has {used}, and its quota is {size}")),
+            false => (Kind::QuotaNearlyFull, format!("has {used} of its quota of {size}")),
+        };
+        let is_etcd = prefix.0.starts_with(rights::ETCD_KEYS);
+        let (flag, history) = if is_etcd { (" --etcd", " Then run `etcdctl compact REVISION`.") } else { ("", "") };
+        let text = format!(
+            "{keys} {state}. Raise the quota with `raftyard ctl quota set{flag}`, or let its application delete keys.{history} \
+             Deleted keys count until GC and a compaction; `raftyard ctl compact{flag} --prefix PREFIX` runs both."
+        );
+        Problem::new(kind, text)
     })
 }
 

@@ -9,30 +9,38 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use rights::Rights;
+use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::timeout;
 use types::RequestError;
 
 use super::admission::{Admission, Ticket};
 use crate::config::KvConfig;
 
 /// A user counts as active for so long after a request.
-const ACTIVE: Duration = Duration::from_secs(10);
+const ACTIVE_MS: u64 = 10_000;
 /// A write counts once more for each so many bytes.
-const BYTES_PER_UNIT: usize = 32 << 10;
+const BYTES_PER_UNIT: usize = 8 << 10;
 /// A scan counts once for each so much time that the user's last scans have taken, up to a limit.
-const TIME_PER_UNIT: Duration = Duration::from_millis(2);
-const MAX_SCAN_UNITS: u32 = 32;
+const MS_PER_UNIT: u64 = 2;
+const MAX_SCAN_UNITS: u64 = 32;
 /// A write of a range counts so often.
 const RANGE_UNITS: usize = 8;
 /// A running request counts for one to two periods. After that it probably waits for a lock or for a leader, and must
 /// not hold the user's other requests up. The period of scans grows with their time.
-const PERIOD: Duration = Duration::from_millis(250);
-const MAX_PERIOD: Duration = Duration::from_secs(5);
+const PERIOD_MS: u64 = 250;
+const MAX_PERIOD_MS: u64 = 5000;
 /// The requests of one lane take so many eighths of the server's bounds. The next user may come at any moment.
 const EIGHTHS_OF_BOUNDS: usize = 3;
 /// From so many users on, the lanes without a request are dropped.
 const MAX_USERS: usize = 4096;
+
+/// Milliseconds by a clock that costs a request few instructions. It moves in steps of a few milliseconds.
+#[inline]
+fn now_ms() -> u64 {
+    let now = clock_gettime(ClockId::MonotonicCoarse);
+    now.tv_sec as u64 * 1000 + now.tv_nsec as u64 / 1_000_000
+}
 
 /// What a request may cost.
 #[derive(Clone, Copy)]
@@ -57,10 +65,11 @@ pub(crate) struct Fairness {
 #[derive(Default)]
 struct Users {
     lanes: BTreeMap<Arc<str>, [Arc<Lane>; 2]>,
-    /// The user of the last request, and its time.
-    last: Option<(Arc<str>, Instant)>,
-    /// The time of the last request of any other user.
-    before: Option<Instant>,
+    /// The user of the last request.
+    last: Option<(Arc<str>, [Arc<Lane>; 2])>,
+    /// Until when that user is active, and until when any other one is.
+    last_active_until: u64,
+    other_active_until: u64,
 }
 
 struct Lane {
@@ -70,17 +79,18 @@ struct Lane {
     freed: Notify,
 }
 
+#[derive(Default)]
 struct Load {
     /// The units of the running requests that have begun in this period, and in the one before it.
     running: [usize; 2],
     period: u64,
-    period_end: Instant,
+    period_end: u64,
     waiting: usize,
     /// All requests that wait or run, and their bytes.
     requests: usize,
     bytes: usize,
     /// The mean time of the last scans; `None` in the other lane.
-    scan_time: Option<Duration>,
+    scan_ms: Option<u64>,
 }
 
 /// A request's place in the window, until it is dropped.
@@ -89,7 +99,7 @@ pub(crate) struct Turn {
     units: usize,
     bytes: usize,
     period: u64,
-    began: Instant,
+    began: u64,
 }
 
 /// A request's place in the queue of its lane, until it is dropped.
@@ -119,21 +129,19 @@ impl Fairness {
     #[inline]
     pub(crate) fn enter(&self, rights: &Rights, cost: Cost, bytes: usize) -> Entry {
         match rights.shared_user() {
-            Some(user) => {
-                self.enter_user(user, if rights.is_root() { Cost::Free } else { cost }, bytes, Instant::now())
-            }
+            Some(user) => self.enter_user(user, if rights.is_root() { Cost::Free } else { cost }, bytes, now_ms()),
             None => Entry::Now(None),
         }
     }
 
-    fn enter_user(&self, user: &Arc<str>, cost: Cost, bytes: usize, now: Instant) -> Entry {
+    fn enter_user(&self, user: &Arc<str>, cost: Cost, bytes: usize, now: u64) -> Entry {
         let mut users = self.users.lock();
-        users.note(user, now);
+        let lanes = users.note(user, now);
         if matches!(cost, Cost::Free) {
             return Entry::Now(None);
         }
-        let is_shared = users.before.is_some_and(|before| now < before + ACTIVE);
-        let lane = users.lane(user, matches!(cost, Cost::Scan), now);
+        let lane = Arc::clone(&lanes[usize::from(matches!(cost, Cost::Scan))]);
+        let is_shared = now < users.other_active_until;
         drop(users);
         let window = self.config.user_requests;
         let mut load = lane.load.lock();
@@ -165,48 +173,55 @@ impl Fairness {
 }
 
 impl Users {
-    fn note(&mut self, user: &Arc<str>, now: Instant) {
-        match &mut self.last {
-            Some((last, at)) if last == user => *at = now,
-            last => self.before = last.replace((Arc::clone(user), now)).map(|(_, at)| at),
+    /// Notes a request, and gives the lanes of its user.
+    #[inline]
+    fn note(&mut self, user: &Arc<str>, now: u64) -> &[Arc<Lane>; 2] {
+        if !self.is_last(user) {
+            self.other_active_until = self.last_active_until;
+            self.last = None;
         }
+        self.last_active_until = now + ACTIVE_MS;
+        &self.last.get_or_insert_with(|| (Arc::clone(user), lanes_of(&mut self.lanes, user))).1
     }
 
-    fn has_active_beside(&self, user: &Arc<str>, now: Instant) -> bool {
-        let other = self.last.as_ref().filter(|(last, _)| last != user).map(|(_, at)| *at);
-        other.or(self.before).is_some_and(|at| now < at + ACTIVE)
+    #[inline]
+    fn is_last(&self, user: &Arc<str>) -> bool {
+        self.last.as_ref().is_some_and(|(last, _)| Arc::ptr_eq(last, user) || last == user)
     }
 
-    fn lane(&mut self, user: &Arc<str>, is_scan: bool, now: Instant) -> Arc<Lane> {
-        if let Some(lanes) = self.lanes.get(user) {
-            return Arc::clone(&lanes[usize::from(is_scan)]);
-        }
-        if self.lanes.len() >= MAX_USERS {
-            self.lanes.retain(|_, lanes| lanes.iter().any(|lane| Arc::strong_count(lane) > 1));
-        }
-        // The first scans count as long ones.
-        let lanes = [None, Some(MAX_SCAN_UNITS * TIME_PER_UNIT)].map(|scan_time| {
-            let load =
-                Load { running: [0; 2], period: 0, period_end: now, waiting: 0, requests: 0, bytes: 0, scan_time };
-            Arc::new(Lane { load: Mutex::new(load), first: tokio::sync::Mutex::default(), freed: Notify::new() })
-        });
-        Arc::clone(&self.lanes.entry(Arc::clone(user)).or_insert(lanes)[usize::from(is_scan)])
+    fn has_active_beside(&self, user: &Arc<str>, now: u64) -> bool {
+        now < if self.is_last(user) { self.other_active_until } else { self.last_active_until }
     }
+}
+
+fn lanes_of(all: &mut BTreeMap<Arc<str>, [Arc<Lane>; 2]>, user: &Arc<str>) -> [Arc<Lane>; 2] {
+    if let Some(lanes) = all.get(user) {
+        return lanes.clone();
+    }
+    if all.len() >= MAX_USERS {
+        all.retain(|_, lanes| lanes.iter().any(|lane| Arc::strong_count(lane) > 1));
+    }
+    // The first scans count as long ones.
+    let lanes = [None, Some(MAX_SCAN_UNITS * MS_PER_UNIT)].map(|scan_ms| {
+        let load = Mutex::new(Load { scan_ms, ..Load::default() });
+        Arc::new(Lane { load, first: tokio::sync::Mutex::default(), freed: Notify::new() })
+    });
+    all.entry(Arc::clone(user)).or_insert(lanes).clone()
 }
 
 impl Load {
     /// Counts a request, and gives its units, if it fits the window. One that is alone always fits.
     #[inline]
-    fn begin(&mut self, cost: Cost, bytes: usize, window: Option<usize>, now: Instant) -> Option<usize> {
+    fn begin(&mut self, cost: Cost, bytes: usize, window: Option<usize>, now: u64) -> Option<usize> {
         if now >= self.period_end {
-            let length = self.scan_time.map_or(PERIOD, |time| (4 * time).clamp(PERIOD, MAX_PERIOD));
+            let length = self.scan_ms.map_or(PERIOD_MS, |time| (4 * time).clamp(PERIOD_MS, MAX_PERIOD_MS));
             let has_skipped = now >= self.period_end + length;
             self.running = [0, if has_skipped { 0 } else { self.running[0] }];
             self.period += 1 + u64::from(has_skipped);
             self.period_end = now + length;
         }
-        let units = match (self.scan_time, cost) {
-            (Some(time), _) => (time.div_duration_f32(TIME_PER_UNIT) as usize).clamp(1, MAX_SCAN_UNITS as usize),
+        let units = match (self.scan_ms, cost) {
+            (Some(time), _) => (time / MS_PER_UNIT).clamp(1, MAX_SCAN_UNITS) as usize,
             (None, Cost::Range) => RANGE_UNITS + bytes / BYTES_PER_UNIT,
             (None, _) => 1 + bytes / BYTES_PER_UNIT,
         };
@@ -226,7 +241,7 @@ impl Waiter {
         let lane = &self.lane;
         let _first = lane.first.lock().await;
         loop {
-            let now = Instant::now();
+            let now = now_ms();
             let window = self.users.lock().has_active_beside(&self.user, now).then_some(self.window);
             let period_end = {
                 let mut load = lane.load.lock();
@@ -235,7 +250,7 @@ impl Waiter {
                 }
                 load.period_end
             };
-            let _either_may_give_room = timeout_at(period_end, lane.freed.notified()).await;
+            let _either_may_give_room = timeout(Duration::from_millis(period_end - now), lane.freed.notified()).await;
         }
     }
 
@@ -261,7 +276,9 @@ impl Drop for Turn {
         load.bytes -= self.bytes;
         let age = (load.period - self.period) as usize;
         load.running.get_mut(age).into_iter().for_each(|running| *running -= self.units);
-        load.scan_time = load.scan_time.map(|mean| (3 * mean + self.began.elapsed()) / 4);
+        if let Some(mean) = &mut load.scan_ms {
+            *mean = (3 * *mean + now_ms().saturating_sub(self.began)) / 4;
+        }
         if load.waiting > 0 {
             self.lane.freed.notify_one();
         }
@@ -272,18 +289,17 @@ impl Drop for Turn {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use futures::FutureExt;
-    use tokio::time::timeout;
 
     use super::*;
 
     /// Its requests all come at one moment.
     struct Server {
         fairness: Fairness,
-        now: Instant,
+        now: u64,
     }
 
     impl Server {
-        fn at(now: Instant) -> Self {
+        fn at(now: u64) -> Self {
             let config = KvConfig { max_requests: 4096, ..KvConfig::default() };
             Self { fairness: Fairness::new(&Arc::new(Admission::new(&config)), config), now }
         }
@@ -316,19 +332,19 @@ mod tests {
 
     #[test]
     fn a_user_has_a_window_only_beside_an_active_user() {
-        let mut server = Server::at(Instant::now());
+        let mut server = Server::at(now_ms());
         assert_eq!(server.window(Cost::Keys, 0), 1000);
         server.be_active("blog");
-        assert_eq!([0, 500_000, 8 << 20].map(|bytes| server.window(Cost::Keys, bytes)), [64, 4, 1]);
+        assert_eq!([0, 100_000, 8 << 20].map(|bytes| server.window(Cost::Keys, bytes)), [64, 4, 1]);
         assert_eq!([Cost::Range, Cost::Scan].map(|cost| server.window(cost, 0)), [8, 2]);
-        server.now += ACTIVE;
+        server.now += ACTIVE_MS;
         assert_eq!(server.window(Cost::Keys, 0), 1000);
     }
 
     #[tokio::test]
     async fn a_full_lane_holds_up_no_other_lane_and_keeps_its_order() {
         // No period ends during the test.
-        let server = Server::at(Instant::now() + Duration::from_secs(3600));
+        let server = Server::at(now_ms() + 3_600_000);
         server.be_active("blog");
         let (mut turns, first) = server.fill("shop", Cost::Keys, 0);
         assert_eq!(server.fill("blog", Cost::Keys, 0).0.len(), 64);
@@ -347,7 +363,7 @@ mod tests {
 
     #[test]
     fn a_user_leaves_most_of_the_bounds_also_while_it_is_alone() {
-        let server = Server::at(Instant::now());
+        let server = Server::at(now_ms());
         for (bytes, most) in [(0, 1536), (1 << 20, 192), (1 << 30, 1)] {
             let entries = Vec::from_iter((0..2000).map(|_| server.enter("shop", Cost::Keys, bytes)));
             assert_eq!(entries.iter().position(|entry| matches!(entry, Entry::Never(_))), Some(most));
@@ -356,11 +372,11 @@ mod tests {
 
     #[tokio::test]
     async fn requests_that_hang_leave_the_window() {
-        let server = Server::at(Instant::now());
+        let server = Server::at(now_ms());
         server.be_active("blog");
         let (hanging, waiter) = server.fill("shop", Cost::Keys, 0);
-        let _turn = timeout(ACTIVE / 2, waiter.unwrap().turn()).await.unwrap();
-        assert!(server.now.elapsed() >= PERIOD);
+        let _turn = timeout(Duration::from_millis(ACTIVE_MS / 2), waiter.unwrap().turn()).await.unwrap();
+        assert!(now_ms() >= server.now + PERIOD_MS);
         drop(hanging);
         assert_eq!(server.window(Cost::Keys, 0), 63);
     }
@@ -368,11 +384,11 @@ mod tests {
     #[test]
     fn short_scans_widen_the_window_and_long_ones_narrow_it() {
         // Scans that begin in the future take no time.
-        let mut server = Server::at(Instant::now() + Duration::from_secs(3600));
+        let mut server = Server::at(now_ms() + 3_600_000);
         (0..20).for_each(|_| drop(server.enter("shop", Cost::Scan, 0)));
         server.be_active("blog");
         assert_eq!(server.window(Cost::Scan, 0), 64);
-        server.now = Instant::now() - Duration::from_secs(1);
+        server.now = now_ms() - 1000;
         drop(server.enter("shop", Cost::Scan, 0));
         assert_eq!(server.window(Cost::Scan, 0), 2);
     }
