@@ -551,32 +551,32 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Run `raftyard ctl health`, and follow the runbook: a store has no TLS, so each caller there is root."
-          runbook: docs/alerts.md#a-store-enforces-no-rights
-          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-store-enforces-no-rights"
+          runbook: docs/reference/alerts.md#a-store-enforces-no-rights
+          runbook_url: "{{ $externalURL }}/user/viewer.html?reference/alerts.md#a-store-enforces-no-rights"
       - alert: RaftyardShareUsed
         expr: sum by (cluster) (raftyard_health_problems{kind="share-used"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "Look for a leak in the application of the user that `raftyard ctl health` names."
-          runbook: docs/alerts.md#a-user-holds-its-share
-          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-user-holds-its-share"
+          runbook: docs/reference/alerts.md#a-user-holds-its-share
+          runbook_url: "{{ $externalURL }}/user/viewer.html?reference/alerts.md#a-user-holds-its-share"
       - alert: RaftyardQuotaNearlyFull
         expr: sum by (cluster) (raftyard_health_problems{kind="quota-nearly-full"}) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "Raise the quota that `raftyard ctl health` names, or let its application delete keys: 80 % is used."
-          runbook: docs/alerts.md#a-quota-is-used
-          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-quota-is-used"
+          runbook: docs/reference/alerts.md#a-quota-is-used
+          runbook_url: "{{ $externalURL }}/user/viewer.html?reference/alerts.md#a-quota-is-used"
       - alert: RaftyardQuotaFull
         expr: sum by (cluster) (raftyard_health_problems{kind="quota-full"}) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "Raise the quota that `raftyard ctl health` names, or let its application delete keys: its puts are refused."
-          runbook: docs/alerts.md#a-quota-is-used
-          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-quota-is-used"
+          runbook: docs/reference/alerts.md#a-quota-is-used
+          runbook_url: "{{ $externalURL }}/user/viewer.html?reference/alerts.md#a-quota-is-used"
       - alert: RaftyardPolicyLate
         expr: sum by (cluster) (raftyard_health_problems{kind="policy-late"}) > 0
         for: 1m

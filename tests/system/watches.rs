@@ -142,7 +142,8 @@ fn a_forgotten_hold_keeps_its_cursor_and_shows_in_health() {
         }
         until("health names the hold", async || {
             let (Ok(said) | Err(said)) = cluster.ctl(&["health"]);
-            if said.contains(r#"are kept. The hold "team/cache""#) { Ok(()) } else { Err(said) }
+            let is_named = said.contains(r#"note: The hold "team/cache" keeps"#) && !said.contains("last 0 seconds");
+            if is_named { Ok(()) } else { Err(said) }
         })
         .await;
         let listed: Value = serde_json::from_str(&cluster.ctl(&["--json", "hold"]).unwrap()).unwrap();

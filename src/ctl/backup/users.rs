@@ -31,7 +31,7 @@ fn tell_of_lost_passwords(policy: &Policy) {
     if count > 0 {
         tell(&format!(
             "warning: the backup lacks {count} passwords, because its coordinator ran release 0.4: after a restore, set them \
-             with `raftyard ctl user passwd`"
+             with `raftyard ctl user passwd USER`"
         ));
     }
 }
@@ -106,7 +106,8 @@ impl<'a> Restore<'a> {
             if part.is_empty() {
                 continue;
             }
-            let (keys, remedy) = (NamedPrefix(&prefix.0), "run `raftyard ctl quota remove` for it first");
+            let (keys, remedy) =
+                (NamedPrefix(&prefix.0), "run `raftyard ctl quota remove --prefix PREFIX` for it first");
             if quota.is_full {
                 return Err(CtlError::Usage(format!(
                     "{keys} has used its quota, and would refuse the restore: {remedy}"

@@ -256,6 +256,10 @@ fn a_member_that_waits_for_a_snapshot_does_not_stand_in_for_a_full_one() {
         let disk = &cluster.nodes[at].disk;
         disk.set_capacity(disk.used_bytes() + free);
     }
+    // A full store flushes soon, and so frees its log. Other files take that space too.
+    pass(&mut cluster, 3);
+    let disk = &cluster.nodes[1].disk;
+    disk.set_capacity(disk.used_bytes() + disk.reserved() + (40 << 10));
     cluster.heal();
     pass(&mut cluster, 3);
     let error = put(&mut cluster, 100).unwrap_err();

@@ -202,7 +202,7 @@ impl Kind {
     const fn remedy(self) -> Option<&'static str> {
         Some(match self {
             Self::RegionsFrozen => "Start the stores that are down. If one is lost for good, see `raftyard ctl region thaw --help`.",
-            Self::RegionsStalled => "Mend the stores that hang or are down, or choose another leader with `raftyard ctl transfer`.",
+            Self::RegionsStalled => "Mend the stores that hang or are down, or choose another leader with `raftyard ctl transfer REGION STORE`.",
             Self::NoRegion => "Start the stores that are down: their leaders report these keys.",
             Self::ReplicasDiffer => "Keep the logs, and check the machines. If the other followers differ too, the leader is the \
                 wrong one. See \"Replicas differ\" in docs/alerts.md.",
@@ -220,7 +220,7 @@ impl Kind {
             Self::RepairsStalled => "`raftyard ctl config` shows the settings, and `raftyard ctl store` which stores are down or full.",
             Self::EvictionStalled => "Do not stop the store yet; `raftyard ctl operator` shows the moves.",
             Self::WatchStalled | Self::EtcdStuck => "Start the stores that are down; `raftyard ctl locks` shows a transaction in the way.",
-            Self::SweepsFail => "Read its log, and choose other leaders with `raftyard ctl transfer`.",
+            Self::SweepsFail => "Read its log, and choose other leaders with `raftyard ctl transfer REGION STORE`.",
             Self::KeyLeasesStay => "Mend the other problems first; the store's log has more.",
             Self::RenewalFailed => "Correct the files before you restart it.",
             Self::MembersDown | Self::MembersPending => "Wait if a store has just started; otherwise check its disk and its network.",

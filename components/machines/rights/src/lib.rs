@@ -28,10 +28,10 @@ pub use self::caller::{Caller, Certificate, Identity, Port, READ_ONLY_PREFIX};
 pub use self::change::{Change, ChangeError, MAX_NAME_BYTES, MAX_POLICY_BYTES, MAX_SPACES};
 pub use self::need::{Keys, Need};
 pub use self::policy::{
-    DEFAULT_SPACE, ETCD_KEYS, Grant, HOLD, Key, MONITOR, Policy, ROOT, Right, SPACES, Scope, User, etcd_range,
+    DEFAULT_SPACE, ETCD_KEYS, Grant, HOLD, Key, MONITOR, Policy, Quota, ROOT, Right, SPACES, Scope, User, etcd_range,
     named_space_of,
 };
-pub use self::quota::{FullPrefixes, MAX_QUOTAS, MIN_QUOTA_BYTES, NamedPrefix, QUOTA_EXCEEDED, Quota, QuotaUsage};
+pub use self::quota::{FullPrefixes, MAX_QUOTAS, MIN_QUOTA_BYTES, NamedPrefix, QUOTA_EXCEEDED, QuotaUsage};
 pub use self::refusal::{DENIED, Refusal};
 pub use self::rules::{Rights, Rules};
 pub use self::secret::{Password, Secret};

@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 use types::{KeyRange, successor};
 
 use crate::need::Keys;
-use crate::quota::Quota;
 use crate::secret::{Password, Secret};
 
 /// The built-in role that may do everything.
@@ -63,6 +62,18 @@ pub struct User {
     /// Each scan of the user is cut to this prefix (J11).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub confine: Option<Key>,
+}
+
+/// The space that the keys with one prefix may take.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Quota {
+    /// For one replica, with old versions.
+    pub bytes: u64,
+    /// Whether puts are refused. The coordinator's leader sets this by its measurements.
+    pub is_full: bool,
+    /// A timestamp of the last change of `is_full`.
+    pub since: u64,
 }
 
 /// A right on some keys.

@@ -7,7 +7,7 @@ pub use types::error::QUOTA_EXCEEDED;
 use types::units::Size;
 
 use crate::need::Shown;
-use crate::policy::{ETCD_KEYS, Key, Policy};
+use crate::policy::{ETCD_KEYS, Key, Policy, Quota};
 
 /// The most quotas of a cluster.
 pub const MAX_QUOTAS: usize = 1024;
@@ -18,18 +18,6 @@ pub const MIN_QUOTA_BYTES: u64 = 1 << 10;
 const REOPEN_PERCENT: u64 = 95;
 /// Health warns from so many hundredths on.
 const NEAR_PERCENT: u64 = 80;
-
-/// The space that the keys with one prefix may take.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Quota {
-    /// For one replica, with old versions.
-    pub bytes: u64,
-    /// Whether puts are refused. The coordinator's leader sets this by its measurements.
-    pub is_full: bool,
-    /// A timestamp of the last change of `is_full`.
-    pub since: u64,
-}
 
 impl Quota {
     /// Whether the prefix is full after a measurement.
@@ -110,7 +98,7 @@ impl FullPrefixes {
         let history = if prefix.0.starts_with(ETCD_KEYS) { ", compact the history," } else { "" };
         Err(format!(
             "{QUOTA_EXCEEDED}{} has used its quota of {}: delete keys there{history} and wait for GC, or ask for more with \
-             `raftyard ctl quota set`",
+             `raftyard ctl quota set --prefix PREFIX SIZE`",
             NamedPrefix(&prefix.0),
             Size(quota.bytes)
         ))

@@ -2,9 +2,8 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 /// Users leave one in so many places to root and to the stores.
@@ -25,6 +24,10 @@ pub struct Shares {
 struct Held {
     total: usize,
     users: BTreeMap<Arc<str>, usize>,
+}
+
+fn lock(held: &Mutex<Held>) -> MutexGuard<'_, Held> {
+    held.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// A part of the bound, until it is dropped.
@@ -85,7 +88,7 @@ impl Shares {
     /// # Errors
     /// See [`Denial`].
     pub fn take(&self, user: Option<&Arc<str>>, count: usize) -> Result<Share, Denial> {
-        let mut held = self.held.lock();
+        let mut held = lock(&self.held);
         if let Some(user) = user {
             let own = held.users.get(user).copied().unwrap_or(0);
             if count > self.room(held.total, own) {
@@ -114,12 +117,12 @@ impl Shares {
     /// may have more than half. That excess takes nothing from the other users.
     pub fn recount(&self, users: BTreeMap<Arc<str>, usize>, without_user: usize) {
         let total = without_user + users.values().map(|own| self.most.div_ceil(2).min(*own)).sum::<usize>();
-        *self.held.lock() = Held { total, users };
+        *lock(&self.held) = Held { total, users };
     }
 
     /// The users that hold most, the largest first.
     pub fn holdings(&self) -> Vec<Holding> {
-        let held = self.held.lock();
+        let held = lock(&self.held);
         let mut users = Vec::from_iter(&held.users);
         users.sort_by_key(|(_, own)| Reverse(**own));
         let holding = |(user, own): (&Arc<str>, &usize)| Holding {
@@ -141,7 +144,7 @@ impl Share {
 
 impl Drop for Share {
     fn drop(&mut self) {
-        let mut held = self.held.lock();
+        let mut held = lock(&self.held);
         held.total -= self.count;
         let Some(user) = &self.user else { return };
         match held.users.get_mut(user) {

@@ -20,7 +20,8 @@ pub mod prefix_sizes {
         /// The estimate for the parts of the prefix whose regions the store leads.
         #[prost(uint64, tag = "1")]
         pub bytes: u64,
-        /// The sum of CRC32(end) - CRC32(start) over these parts, modulo 2^32. It shows whether all answers cover the prefix.
+        /// The sum of CRC32(end) - CRC32(start) over these parts, modulo 2^32.
+        /// It shows whether all answers cover the prefix.
         #[prost(fixed32, tag = "2")]
         pub cover: u32,
     }

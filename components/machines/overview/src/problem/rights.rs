@@ -42,7 +42,7 @@ fn quotas(poll: &Poll) -> impl Iterator<Item = Problem> {
         let is_etcd = prefix.0.starts_with(rights::ETCD_KEYS);
         let (flag, history) = if is_etcd { (" --etcd", " Then run `etcdctl compact REVISION`.") } else { ("", "") };
         let text = format!(
-            "{keys} {state}. Raise the quota with `raftyard ctl quota set{flag}`, or let its application delete keys.{history} \
+            "{keys} {state}. Raise the quota with `raftyard ctl quota set{flag} --prefix PREFIX SIZE`, or let its application delete keys.{history} \
              Deleted keys count until GC and a compaction; `raftyard ctl compact{flag} --prefix PREFIX` runs both."
         );
         Problem::new(kind, text)
