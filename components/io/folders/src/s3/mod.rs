@@ -37,6 +37,9 @@ const MAX_TRIAL_BYTES: usize = 64 << 10;
 const UNCONDITIONAL: &str = "warning: this service ignores If-None-Match, so two commands can overwrite each other's \
                              files: run only one at a time for this folder";
 
+/// Gives a warning to people.
+type Tell = fn(&str);
+
 /// A prefix in a bucket of S3, or of a service with its protocol. The service must support conditional writes.
 #[derive(Clone)]
 pub struct S3 {
@@ -45,7 +48,7 @@ pub struct S3 {
     prefix: Path,
     retries: Arc<Retries>,
     /// Gets a warning if the service ignores the condition of a write. The first small file takes it.
-    unproven: Arc<Mutex<Option<fn(&str)>>>,
+    unproven: Arc<Mutex<Option<Tell>>>,
     runtime: Arc<OwnRuntime>,
 }
 
