@@ -475,7 +475,9 @@ fn disks_that_are_slow_or_hang_are_named() {
         well, `raftyard ctl store evict 1` moves its leaders to them.";
     assert_eq!(texts(&poll), [slow]);
     poll.probes.answers.insert(StoreId(3), StoreNow::default());
-    assert!(texts(&poll)[1].starts_with("The disk of store 3 is slow: its slow score is 100. "));
+    let scored = "The disk of store 3 is slow: its slow score is 100. Look at its disk. If the other stores are well, \
+        `raftyard ctl store evict 3` moves its leaders to them.";
+    assert_eq!(texts(&poll)[1], scored);
     let mut poll = proven();
     vitals(&mut poll, 2).hangs_ms = 9000;
     vitals(&mut poll, 1).silence_ms.insert(2, 9000);
