@@ -154,7 +154,7 @@ pub enum CtlError {
     /// These stores have not confirmed a change of the policy (J6).
     #[error(
         "the change is made, and holds at all stores except {0}: they do not answer or cannot write to their disks, \
-         and may still use the old rights; see `raftyard ctl health`"
+         and may still use the old rights and quotas; see `raftyard ctl health`"
     )]
     LateStores(String),
     /// A change of the policy is refused.

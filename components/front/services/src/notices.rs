@@ -19,7 +19,7 @@ use node::notices::{Notice, Source};
 use proto::feed::notice::Kind;
 use proto::feed::notices_server::{Notices, NoticesServer};
 use proto::feed::{self, ChangedKey, NoticesRequest, Rescan};
-use rights::{Denial, Need, Shares};
+use rights::{Need, Shares};
 use runtime::clock::Clock;
 use store::{StoreHandle, StoreState};
 use tokio::time::{sleep, timeout};
@@ -82,10 +82,8 @@ impl Notices for NoticesService {
             return Err(Status::failed_precondition(format!("this cluster is of kind {kind}: use raftyard.feed.Feed")));
         }
         let place = access.take(&self.streams, 1).map_err(|denial| {
-            Status::resource_exhausted(match denial {
-                Denial::Full => format!("this server has {MAX_STREAMS} watches: watch at another server"),
-                Denial::Share(sentence) => sentence,
-            })
+            let full = format!("this server has {MAX_STREAMS} watches: watch at another server");
+            Status::resource_exhausted(denial.sentence(full))
         })?;
         let mut notices = node::notices::watch(self.cluster.clone(), family, range.clone(), TIMEOUT).boxed();
         if with_pairs {

@@ -18,9 +18,8 @@ pub struct Caller {
 impl Caller {
     /// The caller of a request, as the judge takes it.
     pub fn at(port: Port, extensions: &Extensions) -> rights::Caller {
-        let known = extensions.get::<Self>().map(|caller| (caller.identity.clone(), caller.address));
-        let (identity, address) = known.unwrap_or_default();
-        rights::Caller { port, identity, token: None, address }
+        let unknown = || rights::Caller { port, identity: Identity::default(), token: None, address: None };
+        extensions.get::<Self>().map_or_else(unknown, |caller| caller.at_port(port))
     }
 
     /// The same for a connection without a request.

@@ -64,16 +64,20 @@ impl fmt::Display for NamedPrefix<'_> {
     }
 }
 
-/// The prefixes that take no puts, sorted. None of them begins with another one.
+/// The prefixes that take no puts, sorted. Each group has one prefix, and then those that begin with it.
 #[derive(Default)]
-pub struct FullPrefixes(Vec<(Key, Quota)>);
+pub struct FullPrefixes(Vec<Vec<(Key, Quota)>>);
 
 impl FullPrefixes {
     pub(crate) fn of(policy: &Policy) -> Self {
-        let full = policy.quotas.iter().filter(|(_, quota)| quota.is_full);
-        let mut full = Vec::from_iter(full.map(|(prefix, quota)| (prefix.clone(), *quota)));
-        full.dedup_by(|(inner, _), (outer, _)| inner.0.starts_with(&outer.0));
-        Self(full)
+        let mut groups = Vec::<Vec<(Key, Quota)>>::new();
+        for (prefix, quota) in policy.quotas.iter().filter(|(_, quota)| quota.is_full) {
+            match groups.last_mut().filter(|group| prefix.0.starts_with(&group[0].0.0)) {
+                Some(group) => group.push((prefix.clone(), *quota)),
+                None => groups.push(vec![(prefix.clone(), *quota)]),
+            }
+        }
+        Self(groups)
     }
 
     /// Whether all prefixes take puts.
@@ -92,9 +96,10 @@ impl FullPrefixes {
     /// # Errors
     /// See [`judge`](Self::judge).
     pub fn judge_begun(&self, key: &[u8], start_ts: u64) -> Result<(), String> {
-        let behind = self.0.partition_point(|(prefix, _)| prefix.0 <= key);
+        let behind = self.0.partition_point(|group| group[0].0.0 <= key);
+        let Some(group) = self.0[..behind].last().filter(|group| key.starts_with(&group[0].0.0)) else { return Ok(()) };
         let refuses = |(prefix, quota): &&(Key, Quota)| key.starts_with(&prefix.0) && start_ts >= quota.since;
-        let Some((prefix, quota)) = self.0[..behind].last().filter(refuses) else { return Ok(()) };
+        let Some((prefix, quota)) = group.iter().find(refuses) else { return Ok(()) };
         let history = if prefix.0.starts_with(ETCD_KEYS) { ", compact the history," } else { "" };
         Err(format!(
             "{QUOTA_EXCEEDED}{} has used its quota of {}: delete keys there{history} and wait for GC, or ask for more with \

@@ -46,6 +46,16 @@ pub enum Denial {
     Share(String),
 }
 
+impl Denial {
+    /// The sentence for the caller. `full` is the one for the bound itself.
+    pub fn sentence(self, full: String) -> String {
+        match self {
+            Self::Full => full,
+            Self::Share(sentence) => sentence,
+        }
+    }
+}
+
 /// What one user holds of one bound.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -10,16 +10,21 @@ fn a_put_is_refused_exactly_below_the_full_prefixes() {
     for seed in 0..500 {
         let mut rng = Rng::new(seed);
         let quota = |rng: &mut Rng| {
-            (key([&b"p"[..], &word(rng)].concat()), Quota { bytes: 1024, is_full: rng.one_in(3), since: 7 })
+            let quota = Quota { bytes: 1024, is_full: rng.one_in(2), since: 1 + rng.below(3) };
+            (key([&b"p"[..], &word(rng)].concat()), quota)
         };
         let policy = Policy { quotas: (0..6).map(|_| quota(&mut rng)).collect(), ..Policy::default() };
         assert_eq!(Policy::decode(&policy.encode()).unwrap(), policy);
         let rules = Rules::new(policy.clone());
         for _ in 0..30 {
             let put = [&b"p"[..], &word(&mut rng), &word(&mut rng)].concat();
-            let is_full = policy.quotas.iter().any(|(prefix, quota)| quota.is_full && put.starts_with(&prefix.0));
-            assert_eq!(rules.full_prefixes().judge(&put).is_err(), is_full, "seed {seed}: {put:?}");
-            assert_eq!([6, 7].map(|start| rules.full_prefixes().judge_begun(&put, start).is_err()), [false, is_full]);
+            let full = policy.quotas.iter().filter(|(prefix, quota)| quota.is_full && put.starts_with(&prefix.0));
+            let since = full.map(|(_, quota)| quota.since).min();
+            assert_eq!(rules.full_prefixes().judge(&put).is_err(), since.is_some(), "seed {seed}: {put:?}");
+            for start in 0..4 {
+                let is_refused = rules.full_prefixes().judge_begun(&put, start).is_err();
+                assert_eq!(is_refused, since.is_some_and(|since| start >= since), "seed {seed}: {put:?} at {start}");
+            }
         }
     }
 }

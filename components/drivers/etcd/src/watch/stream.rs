@@ -13,7 +13,6 @@ use layer::BoxFuture;
 use observe::metrics::etcd::EtcdFailure;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse};
-use rights::Denial;
 use types::range::copied;
 use types::{KeyRange, planted};
 
@@ -295,13 +294,8 @@ impl WatchStream {
         let user = self.judge.as_ref().map_or(self.user.as_ref(), |judge| judge.user());
         let permit = self.hub.permit(user, request.key.len() + request.range_end.len()).map_err(|denial| {
             let most = self.hub.watchers.most();
-            let reason = match denial {
-                Denial::Full => {
-                    format!("this server has room for {most} watches: use another one, or raise etcd.max-watchers")
-                }
-                Denial::Share(sentence) => sentence,
-            };
-            (EtcdFailure::Bound, format!("raftyard: {reason}"))
+            let full = format!("this server has room for {most} watches: use another one, or raise etcd.max-watchers");
+            (EtcdFailure::Bound, format!("raftyard: {}", denial.sentence(full)))
         })?;
         let mut id = request.watch_id;
         if id == 0 {

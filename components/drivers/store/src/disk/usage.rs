@@ -285,7 +285,7 @@ impl DiskWatch {
     /// others. The reserve has room for several pieces.
     pub(crate) fn fits_compaction(&self, bytes: u64) -> bool {
         let DiskStatus { capacity, is_full, .. } = self.status();
-        let step = self.env.engines.state.compaction_bytes() + self.env.config.reserve.of(capacity) / 4;
+        let step = self.env.engines.state.compaction_bytes() + self.env.config.reserve.for_compactions(capacity);
         !is_full || self.fits_temporary_file(bytes.min(step))
     }
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use observe::ServerMetrics;
 use overview::watches::{StalledWatch, Watches};
 use parking_lot::Mutex;
-use rights::{Denial, Share, Shares};
+use rights::{Share, Shares};
 use tonic::Status;
 
 use crate::access::Access;
@@ -24,10 +24,9 @@ pub struct Streams(Arc<Mutex<List>>, Shares);
 
 #[derive(Default)]
 struct List {
-    open: usize,
     last_number: u64,
     stalled: BTreeMap<u64, Stall>,
-    /// The ages of the streams' cursors in seconds, each with the stream's number.
+    /// The ages of all streams' cursors in seconds, each with the stream's number.
     lags: BTreeSet<(u64, u64)>,
 }
 
@@ -58,21 +57,18 @@ impl Streams {
         let share = access.take(&self.1, 1).map_err(|denial| {
             metrics.refused_watches.inc();
             let most = self.1.most();
-            Status::resource_exhausted(match denial {
-                Denial::Full => {
-                    format!("this server has {most} watches: watch at another server, or raise txn.max-watches")
-                }
-                Denial::Share(sentence) => sentence,
-            })
+            let full = format!("this server has {most} watches: watch at another server, or raise txn.max-watches");
+            Status::resource_exhausted(denial.sentence(full))
         })?;
         let mut list = self.0.lock();
-        list.open += 1;
         list.last_number += 1;
+        let number = list.last_number;
+        list.lags.insert((0, number));
         metrics.watches.inc();
         Ok(Place {
             streams: self.clone(),
             _share: share,
-            number: list.last_number,
+            number,
             stalled_since: None,
             lag_seconds: 0,
             metrics: Arc::clone(metrics),
@@ -87,7 +83,8 @@ impl Streams {
         let shown =
             |(since, reason): &Stall| StalledWatch { seconds: since.elapsed().as_secs(), reason: reason.clone() };
         let stalled = stalls.into_iter().take(MAX_SHOWN).map(shown).collect();
-        (list.open > 0).then_some(Watches { streams: list.open as u64, stalled, lag_seconds: list.lag_seconds() })
+        let streams = list.lags.len() as u64;
+        (streams > 0).then_some(Watches { streams, stalled, lag_seconds: list.lag_seconds() })
     }
 }
 
@@ -97,7 +94,7 @@ impl Place {
         let mut list = self.streams.0.lock();
         list.lags.remove(&(self.lag_seconds, self.number));
         self.lag_seconds = lag.as_secs();
-        list.lags.extend((self.lag_seconds > 0).then_some((self.lag_seconds, self.number)));
+        list.lags.insert((self.lag_seconds, self.number));
         self.metrics.watch_lag.set(list.lag_seconds() as i64);
     }
 
@@ -120,7 +117,7 @@ impl Drop for Place {
     fn drop(&mut self) {
         self.note(None);
         self.note_lag(Duration::ZERO);
-        self.streams.0.lock().open -= 1;
+        self.streams.0.lock().lags.remove(&(0, self.number));
         self.metrics.watches.dec();
     }
 }

@@ -7,6 +7,7 @@ mod walker;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use client::admin::Borders;
 use overview::answers::HexBytes;
 use overview::usage::{StoreUsage, Usage};
 use region::Role;
@@ -37,7 +38,7 @@ pub fn measure(
     led.retain(|view| view.role == Role::Leader && !view.descriptor.is_system());
     let mut walk = Walk::new(store.kind(), prefix, pace);
     walk.estimate(state)?;
-    let wanted = walk.stored(types::KeyRange::prefix(prefix));
+    let wanted = Borders::of(store.kind()).stored_range(types::KeyRange::prefix(prefix));
     let mut counted = Vec::new();
     for view in led {
         let part = view.descriptor.range.intersect(&wanted);

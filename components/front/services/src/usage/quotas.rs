@@ -18,8 +18,7 @@ const MIN_PAUSE: Duration = Duration::from_secs(10);
 const MAX_PAUSE: Duration = Duration::from_secs(600);
 
 fn stored(kind: ClusterKind, prefix: &[u8]) -> KeyRange {
-    let (borders, plain) = (Borders::of(kind), KeyRange::prefix(prefix));
-    KeyRange::new(borders.stored(plain.start), borders.stored(plain.end))
+    Borders::of(kind).stored_range(KeyRange::prefix(prefix))
 }
 
 /// The covers of ranges that adjoin add up to the cover of the whole.

@@ -64,10 +64,6 @@ impl<'a> Walk<'a> {
         }
     }
 
-    pub(super) fn stored(&self, plain: KeyRange) -> KeyRange {
-        KeyRange::new(self.borders.stored(plain.start), self.borders.stored(plain.end))
-    }
-
     /// Adds to the prefix of a plain key.
     fn add(&mut self, key: &[u8], amount: Amount) {
         let Some(prefix) = prefix_below(self.parent.len(), key) else {
@@ -97,7 +93,7 @@ impl<'a> Walk<'a> {
 
     /// Asks the engine for the size of each prefix, and of each range between two.
     pub(super) fn estimate(&mut self, state: &dyn StateEngine) -> Result<(), WalkError> {
-        let mut rest = self.stored(KeyRange::prefix(self.parent));
+        let mut rest = self.borders.stored_range(KeyRange::prefix(self.parent));
         match self.seek_prefixes(state, &mut rest) {
             Ok(true) => {}
             Ok(false) | Err(WalkError::Engine(EngineError::Unfinished)) => {
@@ -133,7 +129,7 @@ impl<'a> Walk<'a> {
                 if self.has_versions { mvcc::key::row(&stored).and_then(mvcc::key::decode) } else { Some(stored) };
             let Some(key) = key else { break };
             if let Some(prefix) = prefix_below(self.parent.len(), &key) {
-                let range = self.stored(KeyRange::prefix(prefix)).intersect(rest);
+                let range = self.borders.stored_range(KeyRange::prefix(prefix)).intersect(rest);
                 self.add_between(state, &KeyRange::new(rest.start.clone(), range.start.clone()), run)?;
                 self.add(&key, Amount { bytes: state.approximate_bytes(&range)?, ..Amount::default() });
                 run = 0;

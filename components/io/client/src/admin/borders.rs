@@ -25,6 +25,11 @@ impl Borders {
         if self.are_encoded && !key.is_empty() { mvcc::key::encode(&key) } else { key }
     }
 
+    /// The borders of these keys.
+    pub fn stored_range(self, range: KeyRange) -> KeyRange {
+        KeyRange::new(self.stored(range.start), self.stored(range.end))
+    }
+
     /// The first key behind a border. A border that names no such key stays as it is.
     pub fn plain(self, border: Bytes) -> Bytes {
         let key = if self.are_encoded { mvcc::key::decode(&border) } else { None };
