@@ -85,13 +85,29 @@ impl Callgrind {
 
     /// The same counts for all threads together, by function and without the function's calls.
     pub fn functions(&self) -> BTreeMap<String, u64> {
+        let mut counts = BTreeMap::<String, u64>::new();
+        self.visit(&mut |function, called, count| {
+            *counts.entry(function.to_owned()).or_default() += if called.is_none() { count } else { 0 };
+        });
+        counts
+    }
+
+    /// The count of the functions with one of these parts in their names, with all that they call.
+    pub fn below(&self, parts: &[&str]) -> u64 {
+        let is_wanted = |name: &str| parts.iter().any(|part| name.contains(part));
+        let mut sum = 0;
+        self.visit(&mut |function, called, count| {
+            sum += if called.is_some_and(is_wanted) && !is_wanted(function) { count } else { 0 };
+        });
+        sum
+    }
+
+    fn visit(&self, visit: Visit<'_>) {
         let start = format!("profile.{}-", self.dumps.get());
         let files = self.directory.read_dir().into_iter().flatten().flatten();
-        let mut counts = BTreeMap::new();
         for file in files.filter(|file| file.file_name().to_string_lossy().starts_with(&start)) {
-            add_functions(&String::from_utf8_lossy(&fs::read(file.path()).unwrap_or_default()), &mut counts);
+            visit_counts(&String::from_utf8_lossy(&fs::read(file.path()).unwrap_or_default()), visit);
         }
-        counts
     }
 
     fn pipes(&self) -> String {
@@ -114,21 +130,23 @@ impl Callgrind {
     }
 }
 
+/// Gets a function, the function that it has called unless the count is its own, and the count.
+type Visit<'a> = &'a mut dyn FnMut(&str, Option<&str>, u64);
+
 /// A profile names a function once, as in `fn=(7) name'2`, and later by its number. The `'2` marks a recursion.
-fn add_functions(profile: &str, counts: &mut BTreeMap<String, u64>) {
+fn visit_counts(profile: &str, visit: Visit<'_>) {
     let mut names = BTreeMap::new();
-    let mut function = "";
-    let mut lines = profile.lines();
-    while let Some(line) = lines.next() {
+    let (mut function, mut called, mut is_call) = ("", "", false);
+    for line in profile.lines() {
         if line.starts_with(|first: char| first.is_ascii_digit() || "+-*".contains(first)) {
             let count = line.split_once(' ').and_then(|(_, count)| count.parse().ok());
-            *counts.entry(function.to_owned()).or_default() += count.unwrap_or(0);
+            visit(function, std::mem::take(&mut is_call).then_some(called), count.unwrap_or(0));
         } else if line.starts_with("calls=") {
-            let _count_of_the_call = lines.next();
+            is_call = true;
         } else if let Some((key @ ("fn" | "cfn"), value)) = line.split_once('=') {
             let (number, name) = value.split_once(' ').unwrap_or((value, ""));
             let name = *names.entry(number).or_insert(name.trim_end_matches("'2"));
-            function = if key == "fn" { name } else { function };
+            *(if key == "fn" { &mut function } else { &mut called }) = name;
         }
     }
 }

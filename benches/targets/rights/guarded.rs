@@ -96,6 +96,20 @@ impl Guarded {
         self.change(&if on { Change::Enable { force: true } } else { Change::Disable }, runtime)
     }
 
+    /// Fills the quota of a prefix that the user does not write, so that each put is judged by it. Rights must be off.
+    pub fn fill_a_quota(&self, runtime: &Runtime) -> Result<(), String> {
+        let (prefix, value) = (Bytes::from_static(b"full"), Bytes::from(vec![7; 64 << 10]));
+        let client = runtime.block_on(self.batched())?;
+        wait::until("the put of the quota", LIMIT, || match self.api {
+            "txn" => runtime.block_on(client.put(prefix.clone(), value.clone())),
+            _ => runtime.block_on(client.raw_put(prefix.clone(), value.clone())),
+        })?;
+        self.change(&Change::SetQuota { prefix: Key(prefix), bytes: rights::MIN_QUOTA_BYTES }, runtime)?;
+        wait::until("a full quota", LIMIT, || {
+            runtime.block_on(self.admin.auth()).is_ok_and(|state| state.quotas.iter().any(|usage| usage.quota.is_full))
+        })
+    }
+
     /// Waits for a server that starts.
     fn change(&self, change: &Change, runtime: &Runtime) -> Result<(), String> {
         let mut late = None;

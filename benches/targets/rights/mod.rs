@@ -29,6 +29,18 @@ const TOGETHER: u64 = 16;
 /// Gets go to so many keys.
 const READ_KEYS: u64 = 64;
 const VALUE: &[u8] = &[7; 200];
+/// Parts of the names of the functions that judge a request by shares and quotas (J19 to J21), and read their clock.
+const SHARING: &[&str] = &[
+    "limits::fairness",
+    "kv::quotas",
+    "rights::quota::FullPrefixes",
+    "rights::shares",
+    "::over_quota",
+    "Check::room",
+    "::rules_with_full_prefix",
+    "::claim_connection",
+    "rustix::backend::vdso_wrappers",
+];
 
 #[derive(Clone, Copy)]
 enum Work {
@@ -86,6 +98,8 @@ fn compare(
     report: &mut Report,
 ) -> Result<(), String> {
     let callgrind = Callgrind::new(&options.directory.join(format!("rights-{}.callgrind", server.api)))?;
+    server.turn(false, runtime)?;
+    server.fill_a_quota(runtime)?;
     server.restart(&callgrind.wrapper())?;
     server.turn(false, runtime)?;
     let (_, process) = server.processes[0].for_what();
@@ -93,6 +107,7 @@ fn compare(
     let mut next = READ_KEYS;
     for &(work, what, requests) in parts {
         let mut samples = [Vec::new(), Vec::new()];
+        let mut sharing = u64::MAX;
         // The first turn is not counted: it fills the caches, and a put into an empty memtable is cheaper.
         for (turn, is_on) in [true, false, true, true, false].into_iter().enumerate() {
             server.turn(is_on, runtime)?;
@@ -111,6 +126,9 @@ fn compare(
                 callgrind.end(process)?;
                 next += requests;
                 samples[usize::from(is_on)].push(callgrind.functions());
+                if is_on {
+                    sharing = sharing.min(callgrind.below(SHARING));
+                }
             }
         }
         let [off, on] = samples.map(|samples| least(&samples) as f64 / requests as f64);
@@ -118,6 +136,11 @@ fn compare(
         let more = Spread::of([(on / off - 1.0) * 100.0]);
         report.add("RIGHTS", format!("{what}: % more instructions with rights"), more, Goal::AtMost(3.0));
         report.add("", "  instructions without", Spread::of([off]), Goal::None);
+        if sharing == 0 {
+            return Err(format!("{what} has called none of {SHARING:?}: correct these names"));
+        }
+        let part = Spread::of([sharing as f64 / requests as f64 / on * 100.0]);
+        report.add("RIGHTS", format!("{what}: % of its instructions in shares and quotas"), part, Goal::AtMost(2.0));
     }
     Ok(())
 }
