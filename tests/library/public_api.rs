@@ -218,6 +218,7 @@ fn every_crate_behind_the_api_is_exported() {
     /// Crates that only bodies of functions name, or whose names `raftyard::table` has.
     const INSIDE: &[&str] = &[
         "base64",
+        "bcrypt",
         "crc32fast",
         "crossbeam-channel",
         "fail",

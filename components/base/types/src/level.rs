@@ -10,5 +10,7 @@ pub const REBUILD: u32 = 2;
 pub const TICKETS: u32 = 2;
 /// Each store refuses the puts of a full prefix (J21).
 pub const QUOTAS: u32 = 2;
+/// Each store knows the marker of a restore, values with their revisions, and bcrypt (M1).
+pub const ETCD_FILES: u32 = 2;
 /// The level of this program.
 pub const NEWEST: u32 = REBUILD;

@@ -65,6 +65,8 @@ pub(crate) struct Chunk {
     pub(crate) packed_bytes: u64,
     /// Of the file.
     pub(crate) sha256: Hash,
+    /// Whether it has a value that release 0.4 cannot read (M3).
+    pub(crate) has_revisions: bool,
     pub(crate) quick_hash: QuickHash,
 }
 
@@ -84,13 +86,19 @@ impl PartialEq for QuickHash {
 pub(crate) struct ChunkWriter {
     plain: Vec<u8>,
     pairs: u64,
+    has_revisions: bool,
     buffers: Buffers,
 }
 
 impl ChunkWriter {
     /// A chunk that will have about so many bytes.
     pub(crate) fn new(buffers: &Buffers, bytes: usize) -> Self {
-        Self { plain: buffers.take(bytes), pairs: 0, buffers: buffers.clone() }
+        Self { plain: buffers.take(bytes), pairs: 0, has_revisions: false, buffers: buffers.clone() }
+    }
+
+    /// Notes what the reader of a transactional pair must know.
+    pub(crate) fn note_format(&mut self, key: &[u8], value: &[u8]) {
+        self.has_revisions |= mvcc::seals::has_revision(key, value);
     }
 
     pub(crate) fn add(&mut self, key: &[u8], value: &[u8]) {
@@ -134,8 +142,9 @@ impl ChunkWriter {
         drop(self.buffers.share(self.plain));
         let packed_bytes = packed.len() as u64;
         let quick_hash = QuickHash(Arc::new(xxh3_64(&packed).into()));
+        let Self { pairs, has_revisions, .. } = self;
         (
-            Chunk { number, pairs: self.pairs, plain_bytes, packed_bytes, sha256: sha256(&packed), quick_hash },
+            Chunk { number, pairs, plain_bytes, packed_bytes, sha256: sha256(&packed), has_revisions, quick_hash },
             self.buffers.share(packed),
         )
     }

@@ -183,6 +183,8 @@ pub(crate) async fn write_base<'a>(
 
     let entries = ordered(copy.entries.into_inner().0);
     needs.extend(entries.iter().any(|entry| entry.ends.is_some()).then_some(Need::Ends));
+    let has_revisions = entries.iter().flat_map(|entry| &entry.chunk).any(|chunk| chunk.has_revisions);
+    needs.extend(has_revisions.then_some(Need::Revisions));
     let text = Bytes::from(Manifest { header: copy.header, needs, entries }.encode());
     let backup = Backup::of(folder, Manifest::decode(&text).map_err(|fault| fault.at(folder, manifest::FILE))?);
     // Each chunk was read back, but some of them hours ago.
@@ -380,6 +382,9 @@ impl Copying<'_> {
                 series.open = ChunkWriter::new(&self.buffers, self.chunk_bytes);
             }
             series.open.add(&key, &value);
+            if self.header.timestamp.is_some() {
+                series.open.note_format(&key, &value);
+            }
             if end_ms > 0 {
                 series.open_ends.add(&key, &end_ms.to_be_bytes());
             }

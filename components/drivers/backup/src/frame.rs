@@ -28,6 +28,8 @@ pub(crate) enum Need {
     Segments,
     /// Some keys have an end (X8).
     Ends,
+    /// Some values of the etcd port have their mod revision (M3).
+    Revisions,
 }
 
 /// A backup without needs stays in format 1, which all releases read.
@@ -71,6 +73,8 @@ pub(crate) struct ChunkField {
     plain: u64,
     packed: u64,
     sha256: String,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    revisions: bool,
 }
 
 /// A line and its number.
@@ -147,18 +151,27 @@ impl ChunkField {
             plain: chunk.plain_bytes,
             packed: chunk.packed_bytes,
             sha256: hash_text(&chunk.sha256),
+            revisions: chunk.has_revisions,
         }
     }
 
     pub(crate) fn checked(self) -> std::result::Result<Chunk, String> {
-        let Self { number, pairs, plain, packed, sha256 } = self;
+        let Self { number, pairs, plain, packed, sha256, revisions: has_revisions } = self;
         if plain.max(packed) > chunk::MAX_BYTES {
             return Err(format!("its chunk is larger than {} bytes", chunk::MAX_BYTES));
         } else if pairs == 0 || packed == 0 || pairs > plain / chunk::LENGTH_BYTES as u64 {
             return Err("the sizes of its chunk contradict each other".to_owned());
         }
         let sha256 = hash("sha256", &sha256)?;
-        Ok(Chunk { number, pairs, plain_bytes: plain, packed_bytes: packed, sha256, quick_hash: QuickHash::default() })
+        Ok(Chunk {
+            number,
+            pairs,
+            plain_bytes: plain,
+            packed_bytes: packed,
+            sha256,
+            has_revisions,
+            quick_hash: QuickHash::default(),
+        })
     }
 }
 

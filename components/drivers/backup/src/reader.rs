@@ -160,6 +160,12 @@ impl<'a> Backup<'a> {
         self.files(&self.entries(range)).iter().map(|(_, chunk)| chunk.user_bytes()).sum()
     }
 
+    /// Whether a restore of a range may write values that release 0.4 cannot read (M3).
+    #[doc(hidden)]
+    pub fn has_revisions(&self, range: &KeyRange) -> bool {
+        self.files(&self.entries(range)).iter().any(|(_, chunk)| chunk.has_revisions)
+    }
+
     /// The bytes of its chunks in the folder.
     pub fn stored_bytes(&self) -> u64 {
         self.files(&self.entries(&self.header().range)).iter().map(|(_, chunk)| chunk.packed_bytes).sum()

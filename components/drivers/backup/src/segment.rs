@@ -82,6 +82,7 @@ pub(crate) fn number_of(file: &str) -> Option<u64> {
 }
 
 pub(crate) fn add(chunk: &mut ChunkWriter, key: &[u8], commit: Timestamp, value: Option<&[u8]>) {
+    chunk.note_format(key, value.unwrap_or_default());
     let kind = if value.is_some() { PUT } else { DELETE };
     chunk.add(key, &[&commit.get().to_be_bytes()[..], &[kind], value.unwrap_or_default()].concat());
 }
@@ -145,7 +146,8 @@ impl Segment {
     }
 
     pub(crate) fn encode(&self) -> String {
-        let needs = vec![Need::Segments];
+        let mut needs = vec![Need::Segments];
+        needs.extend(self.chunks.iter().any(|chunk| chunk.has_revisions).then_some(Need::Revisions));
         let first = FirstLine {
             format: frame::FORMAT.to_owned(),
             version: frame::version(&needs),

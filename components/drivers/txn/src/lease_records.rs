@@ -163,7 +163,23 @@ impl Records {
         KeyRange::new(self.ownership(&keys.start), end)
     }
 
-    /// The lease of such a record, if the record holds for this value of its key.
+    /// The records of a new lease without an owner, for a writer beside which no reaper runs (M4).
+    pub fn of_grant(&self, id: LeaseId, ttl: Duration, now: Timestamp) -> [(Bytes, Bytes); 2] {
+        [(self.living(id), Bytes::new()), (self.countdown(id), Countdown::full(ttl, now).encode().into())]
+    }
+
+    /// The same for a key of that lease.
+    pub fn of_attachment(&self, id: LeaseId, key: &[u8], value: &[u8]) -> [(Bytes, Bytes); 2] {
+        [(self.listed(id, key), Bytes::new()), (self.ownership(key), Ownership::new(id, value).encode().into())]
+    }
+
+    /// The lease of a record `r/id`, and what a renewal gives it. That is zero if the lease has ended.
+    pub fn granted(key: &[u8], record: &[u8]) -> Option<(LeaseId, Duration)> {
+        let countdown = Countdown::decode(record)?;
+        Some((id_in(key)?, if countdown.has_ended() { Duration::ZERO } else { countdown.ttl }))
+    }
+
+    /// The lease of a record `o/key`, if the record holds for this value of its key.
     pub fn owner(record: &[u8], value: &[u8]) -> Option<LeaseId> {
         let ownership = Ownership::decode(record)?;
         (ownership == Ownership::new(ownership.lease, value)).then_some(ownership.lease)

@@ -10,15 +10,22 @@ use types::{Timestamp, planted};
 pub const LEASES: &[u8] = b"etcd/l/";
 /// The first byte of a value of the etcd port. No text in UTF-8 has it.
 pub const FORMAT: u8 = 0xF8;
+/// The first byte of such a value that also has its mod revision (M3).
+pub const FORMAT_WITH_REVISION: u8 = 0xF9;
 /// A store has 2¹⁶ seals. Leases that share one only refuse some more tickets.
 const BITS: u32 = 16;
 
 /// The lease in a value of the etcd port. It follows the create revision and the version (E3).
 pub fn lease_in(value: &[u8]) -> Option<u64> {
-    let mut rest = value.strip_prefix(&[FORMAT])?;
+    let mut rest = value.strip_prefix(&[FORMAT]).or_else(|| value.strip_prefix(&[FORMAT_WITH_REVISION]))?;
     let mut number = || decode_varint(&mut rest).ok();
     let [_, _, lease] = [number()?, number()?, number()?];
     (lease != 0).then_some(lease)
+}
+
+/// Whether a stored pair is one of the etcd port that release 0.4 cannot read (M3).
+pub fn has_revision(key: &[u8], value: &[u8]) -> bool {
+    value.first() == Some(&FORMAT_WITH_REVISION) && key.starts_with(crate::history::PREFIX)
 }
 
 /// They take no memory before the first seal.

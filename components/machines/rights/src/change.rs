@@ -1,5 +1,6 @@
 //! The changes of a policy, for `ctl` and for etcd's Auth API alike.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -70,6 +71,10 @@ pub enum Change {
     Disable,
     /// Gives the users, roles and spaces of a backup to a cluster that has no users and no roles (J23).
     Restore {
+        saved: Box<Policy>,
+    },
+    /// Adds those users and roles of an etcd snapshot that the cluster lacks (M5).
+    Import {
         saved: Box<Policy>,
     },
     SetQuota {
@@ -188,7 +193,10 @@ impl Policy {
                 self.users.values_mut().for_each(|user| user.token = None);
             }
             Change::Disable => self.enabled = false,
-            Change::Restore { saved } => self.restore(*saved, random)?,
+            Change::Restore { .. } if !self.users.is_empty() || !self.roles.is_empty() => {
+                return Err(ChangeError::Invalid("the cluster has users or roles already: delete them first".into()));
+            }
+            Change::Restore { saved } | Change::Import { saved } => self.import(*saved, random)?,
             Change::SetQuota { prefix, bytes } => self.set_quota(prefix, bytes)?,
             Change::RemoveQuota { prefix } => {
                 let missing = format!("{} has no quota: `raftyard ctl quota list` shows all", NamedPrefix(&prefix.0));
@@ -202,16 +210,26 @@ impl Policy {
     }
 
     /// Each part passes the checks of its own change, because a backup may have been edited.
-    fn restore(&mut self, saved: Policy, random: &mut dyn FnMut() -> Secret) -> Result<(), ChangeError> {
-        if !self.users.is_empty() || !self.roles.is_empty() {
-            return Err(ChangeError::Invalid("the cluster has users or roles already: delete them first".into()));
-        }
+    fn import(&mut self, mut saved: Policy, random: &mut dyn FnMut() -> Secret) -> Result<(), ChangeError> {
+        saved.users.retain(|name, _| !self.users.contains_key(name));
         saved.spaces.into_iter().try_for_each(|space| self.admit(&Scope::Leases(space)))?;
         for (role, mut grants) in saved.roles {
-            self.add_role(role.clone())?;
-            grants.iter().try_for_each(|grant| self.admit(&grant.scope))?;
             grants.sort();
-            self.roles.insert(role, grants);
+            let Some(present) = self.roles.get(&role) else {
+                self.add_role(role.clone())?;
+                grants.iter().try_for_each(|grant| self.admit(&grant.scope))?;
+                self.roles.insert(role, grants);
+                continue;
+            };
+            // A file has no grants of the main port. A new user must not gain them by the name of its role.
+            let has_new_user = saved.users.values().any(|user| user.roles.contains(&role));
+            let compared =
+                present.iter().filter_map(|grant| grant.for_etcd().or_else(|| has_new_user.then(|| grant.clone())));
+            if role != ROOT && BTreeSet::from_iter(compared) != BTreeSet::from_iter(grants) {
+                return Err(ChangeError::Invalid(format!(
+                    "the cluster has the role {role:?} with other grants: make them equal, or delete that role"
+                )));
+            }
         }
         saved.users.into_iter().try_for_each(|(user, User { roles, password, confine, .. })| {
             self.apply(Change::AddUser { user, password, roles: roles.into_iter().collect(), confine }, random)
@@ -315,6 +333,9 @@ impl fmt::Display for Change {
                 write!(f, "set the quota of {} to {}", NamedPrefix(&prefix.0), Size(*bytes))
             }
             Self::Restore { saved } => write!(f, "restore {} users and {} roles", saved.users.len(), saved.roles.len()),
+            Self::Import { saved } => {
+                write!(f, "add what is missing of {} users and {} roles", saved.users.len(), saved.roles.len())
+            }
             Self::RemoveQuota { prefix } => write!(f, "remove the quota of {}", NamedPrefix(&prefix.0)),
         }
     }

@@ -97,6 +97,16 @@ pub enum Right {
     ReadWrite,
 }
 
+impl Grant {
+    /// The grant that means the same in etcd; `None` for other keys than those of the etcd port.
+    pub fn for_etcd(&self) -> Option<Self> {
+        let Scope::Etcd(key, end) = &self.scope else { return None };
+        // etcd takes an empty start for one behind all keys. No key lies below a zero byte.
+        let key = if key.0.is_empty() { Key(Bytes::from_static(&[0])) } else { key.clone() };
+        Some(Self { scope: Scope::Etcd(key, end.clone()), right: self.right })
+    }
+}
+
 /// The keys of a grant.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -169,12 +179,12 @@ impl Policy {
         serde_json::from_slice(bytes)
     }
 
-    /// The policy for people. It still shows which users have a password.
+    /// The policy for people. It still shows which users have a password, and of which kind.
     #[must_use]
     pub fn without_secrets(mut self) -> Self {
         for user in self.users.values_mut() {
             user.token = None;
-            user.password = user.password.take().map(|_| Password::default());
+            user.password = user.password.map(Password::without_secrets);
         }
         self
     }

@@ -6,6 +6,7 @@ mod callers;
 mod changes;
 mod keys;
 mod model;
+mod moving;
 mod quotas;
 mod record;
 mod shares;

@@ -192,6 +192,10 @@ impl Changes {
         let present = rules.policy();
         let lease_prefix = (recorded.kind != ClusterKind::Raw).then_some(self.lease_prefix.as_str());
         let mut next = present.changed(change.clone(), lease_prefix, &mut random_secret)?;
+        let has_bcrypt = next.users.values().any(|user| user.password.is_some_and(|password| password.is_bcrypt()));
+        if recorded.level < level::ETCD_FILES && has_bcrypt {
+            return Err(invalid("an earlier release would not know bcrypt: run `raftyard ctl upgrade finish` first"));
+        }
         if let Change::Enable { force } = *change {
             if !present.enabled {
                 check_enabling(recorded.kind, &answers, force).map_err(ChangeError::Invalid)?;
