@@ -6,7 +6,7 @@ use txn::{Client, Transaction};
 use types::{ClusterId, KeyRange, StoreId, successor};
 
 use crate::context::Context;
-use crate::records::{self, COMPACTED, KEYS, LEASES, MEMBERS, OWNER};
+use crate::records::{self, COMPACTED, KEYS, MEMBERS, OWNER, RESTORING};
 use crate::revision;
 
 /// The most leases that one transaction revokes.
@@ -16,12 +16,18 @@ const MAX_MEMBERS: usize = 4096;
 /// The keys in one page of the search for leased keys.
 const PAGE_KEYS: usize = 256;
 
+const UNFINISHED_RESTORE: &str = "the restore of an etcd snapshot is not finished: wait for it; if it has ended, restart \
+    all servers without --etcd-addr, and repeat `raftyard ctl etcd restore FILE` or run `raftyard ctl etcd give-up`";
+
 /// One transaction of the adoption. Gives the revision at which the first front began, when no step is left.
 pub async fn step(context: &Context) -> Result<Option<i64>, txn::Error> {
     let cluster = context.config.cluster.0 as i64;
     let body = |txn: Transaction| async move {
         // Each step reads this record, so a slow front cannot commit after a quick one has begun to serve.
         let record = txn.get(OWNER).await?;
+        if txn.get(RESTORING).await?.is_some() {
+            return Err(txn::Error::Aborted { reason: UNFINISHED_RESTORE.to_owned() });
+        }
         let present = txn.start_ts().map_or(0, revision::of);
         if present == 0 {
             return Err(txn::Error::Aborted { reason: "the coordinator's clock is before 2020: set it".to_owned() });
@@ -42,14 +48,19 @@ pub async fn step(context: &Context) -> Result<Option<i64>, txn::Error> {
             }
             return Ok(None);
         }
-        txn.put(COMPACTED, records::encode_numbers([present]));
-        for (key, _) in txn.scan(KeyRange::prefix(MEMBERS), MAX_MEMBERS).await? {
-            txn.delete(key);
-        }
-        txn.put(OWNER, records::encode_numbers([cluster, 0]));
-        Ok(None)
+        adopt_copy(&txn, context.config.cluster).await.map(|()| None)
     };
     context.client().transact_with(Context::options(), body).await
+}
+
+/// Makes copied keys those of this cluster. Their history begins now, so each older watch gets "compacted".
+pub async fn adopt_copy(txn: &Transaction, cluster: ClusterId) -> Result<(), txn::Error> {
+    txn.put(COMPACTED, records::encode_numbers([revision::of(txn.start().await?)]));
+    for (key, _) in txn.scan(KeyRange::prefix(MEMBERS), MAX_MEMBERS).await? {
+        txn.delete(key);
+    }
+    txn.put(OWNER, records::encode_numbers([cluster.0 as i64, 0]));
+    Ok(())
 }
 
 /// Puts the front's URL into the list of members (E10).
@@ -86,8 +97,7 @@ pub fn is_adopted(record: &Bytes, cluster: ClusterId) -> bool {
 /// Those of a transaction. The call may be repeated.
 pub async fn reset(client: &Client) -> Result<bool, txn::Error> {
     let body = |txn: Transaction| async move {
-        let data = KeyRange::new(KEYS, KeyRange::prefix(LEASES).end);
-        let is_used = txn.get(OWNER).await?.is_some() || !txn.scan(data, 1).await?.is_empty();
+        let is_used = txn.get(OWNER).await?.is_some() || !txn.scan(records::keys_and_leases(), 1).await?.is_empty();
         if is_used {
             txn.put(OWNER, []);
         }

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::channel::oneshot;
+use futures::channel::{mpsc, oneshot};
 use futures::future::{join, try_join};
 use futures::stream::BoxStream;
 use layer::unless;
@@ -19,15 +19,16 @@ use proto::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, LeaseGrantRequest,
     LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesResponse, LeaseRevokeRequest,
     LeaseRevokeResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, Member, PutRequest, PutResponse,
-    RangeRequest, RangeResponse, ResponseHeader, TxnRequest, TxnResponse, WatchRequest,
+    RangeRequest, RangeResponse, ResponseHeader, SnapshotResponse, TxnRequest, TxnResponse, WatchRequest,
 };
-use rights::{Rights, Shares};
-use slog::{Logger, info};
+use rights::{Policy, Rights, Shares};
+use slog::{Logger, info, warn};
 use txn::{Client, Reaper};
 use types::StoreId;
 
 use crate::context::{Config, Context, TIMEOUT};
 use crate::error::Error;
+use crate::snapshot::Saver;
 use crate::view::{Budget, Room, View};
 use crate::watch::{Hub, WatchStream};
 use crate::{adoption, check, compact, leases, range, records, revision, write};
@@ -51,6 +52,7 @@ pub struct Front {
     hub: Arc<Hub>,
     start: Arc<Startup>,
     user: Option<Arc<str>>,
+    saver: Arc<Saver>,
     _running: Arc<Running>,
 }
 
@@ -69,7 +71,7 @@ impl Drop for Running {
 #[derive(Default)]
 struct Startup {
     /// Why the last step of the adoption has failed.
-    failure: Mutex<Option<txn::Error>>,
+    failure: Mutex<Option<String>>,
     reaper: OnceLock<Reaper>,
     history_failure: Mutex<Option<Error>>,
 }
@@ -86,11 +88,12 @@ impl Front {
         let (running, ended) = oneshot::channel::<()>();
         let context = Arc::new(Context::new(&client.with_timeout(TIMEOUT), config, metrics, origin));
         let start = Arc::<Startup>::default();
+        let saver = Arc::new(Saver::new(logger.clone()));
         let adoption = {
             let context = Arc::clone(&context);
             let start = Arc::clone(&start);
             async move {
-                let origin = adopt(&context, &start).await;
+                let origin = adopt(&context, &start, &logger).await;
                 // One try only: on full disks this write fails, and clients must still be able to delete.
                 let mut announced = adoption::announce(&context).await;
                 start.reaper.get_or_init(|| context.leases.start_reaper(lease_metrics, &logger));
@@ -115,6 +118,7 @@ impl Front {
             context,
             start,
             user: None,
+            saver,
         }
     }
 
@@ -147,7 +151,7 @@ impl Front {
     /// A sentence about what is stuck, for the cluster's health.
     pub fn trouble(&self) -> Option<String> {
         if !self.context.is_ready() {
-            return self.start.failure.lock().as_ref().map(|error| format!("it does not serve yet: {error}"));
+            return self.start.failure.lock().as_ref().map(|cause| format!("it does not serve yet: {cause}"));
         }
         let (delay, cause) = self.hub.delay();
         if delay >= MAX_WATCH_DELAY {
@@ -274,6 +278,11 @@ impl Front {
         leases::list(&self.context, owner, &mut Room::new(budget)).await
     }
 
+    /// `Maintenance.Snapshot`: gives the parts of the file to `out`. They are a whole file only after a success.
+    pub async fn snapshot(&self, policy: &Policy, out: mpsc::Sender<SnapshotResponse>) -> Result<(), Error> {
+        self.saver.save(&self.context, policy, out).await
+    }
+
     /// `Cluster.MemberList`: each store that has run a front. The caller removes the stores that have left the cluster.
     pub async fn members(&self) -> Result<Vec<Member>, Error> {
         let stores = adoption::members(&self.context.present().await?).await?;
@@ -304,15 +313,21 @@ fn member(store: StoreId, url: String) -> Member {
     Member { id: store.0, name, peer_ur_ls: vec![url.clone()], client_ur_ls: vec![url], is_learner: false }
 }
 
-async fn adopt(context: &Context, start: &Startup) -> i64 {
+async fn adopt(context: &Context, start: &Startup, logger: &Logger) -> i64 {
     loop {
-        match adoption::step(context).await {
+        let cause = match adoption::step(context).await {
             Ok(Some(origin)) => return origin,
-            Ok(None) => {}
-            Err(error) => {
-                *start.failure.lock() = Some(error);
-                context.host().sleep(PAUSE).await;
+            Ok(None) => continue,
+            // Only a person can end this.
+            Err(txn::Error::Aborted { reason }) => {
+                if start.failure.lock().as_ref() != Some(&reason) {
+                    warn!(logger, "the etcd port does not serve yet"; "cause" => &reason);
+                }
+                reason
             }
-        }
+            Err(error) => error.to_string(),
+        };
+        *start.failure.lock() = Some(cause);
+        context.host().sleep(PAUSE).await;
     }
 }

@@ -70,7 +70,8 @@ pub fn client_pair((key, value): (Bytes, Bytes)) -> (Bytes, Bytes) {
 /// # Errors
 /// For a pair that the port would refuse, or that is a stored one already.
 pub fn stored_pair((key, value): (Bytes, Bytes)) -> Result<(Bytes, Bytes), Error> {
-    if key.starts_with(records::PREFIX) && records::decode_numbers::<1>(&value).is_some() {
+    let has_numbers = key.starts_with(records::PREFIX) && records::decode_numbers::<1>(&value).is_some();
+    if has_numbers || mvcc::seals::has_revision(&key, &value) {
         return Err(Error::Invalid("these pairs have the stored form of the etcd port: leave --etcd out".to_owned()));
     }
     check::length(key.len())?;

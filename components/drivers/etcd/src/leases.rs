@@ -22,7 +22,7 @@ use crate::revision;
 use crate::view::Room;
 
 /// A shorter time to live is raised to this one, as in an etcd with its default settings.
-const MIN_TTL_S: i64 = 2;
+pub const MIN_TTL_S: i64 = 2;
 /// The most keys that an answer about a lease names.
 const MAX_LISTED_KEYS: usize = 100_000;
 /// The revoke of a user's leases reads so many at a time, and revokes so many at a time.

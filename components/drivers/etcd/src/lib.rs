@@ -1,7 +1,7 @@
 //! The etcd gateway: etcd's keys, watches and leases, as futures over transactions.
 //!
 //! A [`Front`] answers etcd's requests from the keys below [`PREFIX`]. Each server with an etcd port has one, and the
-//! fronts of a cluster share nothing but those keys. `docs/internals/design/etcd.md` has the rules E1 to E19.
+//! fronts of a cluster share nothing but those keys. `docs/internals/design/etcd.md` has the rules E1 to E20.
 //!
 //! Invariants:
 //! - A revision is a timestamp of the oracle in another form, and no two writes share one (E1, E2).
@@ -11,7 +11,7 @@
 //! This crate must never know a socket, read a clock or start a thread, so the simulator runs it as it is.
 //!
 //! Reading order: `error`, `revision`, `records`, `turns`, `check`, `context`; `view`, `range`, `evaluate`, `write`;
-//! `compact`, `leases`, `adoption`, `watch`, `front`, `election`, `keys`.
+//! `compact`, `leases`, `adoption`, `watch`, `front`, `election`, `keys`, `grants`, `snapshot`.
 
 mod adoption;
 mod check;
@@ -24,11 +24,13 @@ mod front;
 #[cfg(test)]
 #[expect(clippy::unwrap_used, reason = "tests may")]
 mod fuzz;
+mod grants;
 mod keys;
 mod leases;
 mod range;
 mod records;
 mod revision;
+pub mod snapshot;
 mod turns;
 mod view;
 mod watch;
@@ -41,6 +43,7 @@ pub use election::Candidate;
 pub use error::Error;
 pub use evaluate::{TXN, TXN_APART};
 pub use front::Front;
+pub use grants::{grant_of, permission_of};
 pub use keys::{MAX_REQUEST_BYTES, Writer, client_pair, stored_pair};
 pub use leases::revoke_all;
 pub use records::{LEASES, MAX_KEY_BYTES, OWNER, PREFIX, is_leased, stored_key, stored_range};

@@ -1,7 +1,7 @@
 //! The stored keys of the etcd gateway, and the form of their values (E3). `docs/internals/format.md` has the bytes.
 
 use bytes::{BufMut, Bytes};
-use mvcc::seals::{self, FORMAT};
+use mvcc::seals::{self, FORMAT, FORMAT_WITH_REVISION};
 use prost::encoding::{decode_varint, encode_varint};
 use proto::etcdserverpb::KeyValue;
 use txn::Versioned;
@@ -18,6 +18,8 @@ pub const MAX_KEY_BYTES: usize = 8000;
 pub const COMPACTED: Bytes = Bytes::from_static(b"etcd/compacted");
 /// The cluster in which the revisions were given, and the revision at which the first front began (E9).
 pub const OWNER: Bytes = Bytes::from_static(b"etcd/id");
+/// The id of the run, while the restore of a snapshot is not finished (M2).
+pub const RESTORING: Bytes = Bytes::from_static(b"etcd/restoring");
 /// The prefix of the clients' keys.
 pub const KEYS: &[u8] = mvcc::history::PREFIX;
 /// The prefix of the records of leases.
@@ -31,6 +33,11 @@ pub const OWN: i64 = i64::MAX;
 /// The stored key of a client's key.
 pub fn stored_key(key: &[u8]) -> Bytes {
     [KEYS, key].concat().into()
+}
+
+/// The clients' keys, and the records of their leases.
+pub fn keys_and_leases() -> KeyRange {
+    KeyRange::new(KEYS, KeyRange::prefix(LEASES).end)
 }
 
 /// The stored keys of a client's range.
@@ -62,11 +69,22 @@ pub fn encode(pair: &KeyValue) -> Vec<u8> {
     bytes
 }
 
+/// The stored value of a pair that keeps the revisions of another cluster (M3).
+pub fn encode_with_revision(pair: &KeyValue) -> Vec<u8> {
+    let mut bytes = encode_numbers([pair.create_revision, pair.version, pair.lease, pair.mod_revision]);
+    bytes[0] = FORMAT_WITH_REVISION;
+    bytes.put_slice(&pair.value);
+    bytes
+}
+
 /// The pair of a stored version. A value of another writer counts as a new key's value, so that a client can see and
 /// delete it.
 pub fn decode(Versioned { key, value, commit }: Versioned) -> KeyValue {
-    let ([created, version, lease], value) = decode_numbers(&value).unwrap_or(([0, 1, 0], value));
-    let mod_revision = revision::of(commit);
+    let ([created, version, lease, mod_revision], value) =
+        decode_after(FORMAT_WITH_REVISION, &value).unwrap_or_else(|| {
+            let ([created, version, lease], value) = decode_numbers(&value).unwrap_or(([0, 1, 0], value));
+            ([created, version, lease, revision::of(commit)], value)
+        });
     let create_revision = if created == 0 { mod_revision } else { created };
     KeyValue { key: key.slice(KEYS.len()..), create_revision, mod_revision, version, value, lease }
 }
@@ -85,7 +103,11 @@ pub fn encode_numbers<const N: usize>(numbers: [i64; N]) -> Vec<u8> {
 
 /// The numbers at the start of a value, and the rest of the value.
 pub fn decode_numbers<const N: usize>(value: &Bytes) -> Option<([i64; N], Bytes)> {
-    let mut rest = value.strip_prefix(&[FORMAT])?;
+    decode_after(FORMAT, value)
+}
+
+fn decode_after<const N: usize>(format: u8, value: &Bytes) -> Option<([i64; N], Bytes)> {
+    let mut rest = value.strip_prefix(&[format])?;
     let mut numbers = [0; N];
     for number in &mut numbers {
         *number = decode_varint(&mut rest).ok()? as i64;
@@ -127,6 +149,10 @@ mod tests {
         assert_eq!(read(encode(&pair)), pair);
         assert_eq!(seals::lease_in(&encode(&pair)), Some(7));
         assert_eq!(seals::lease_in(&encode(&KeyValue { lease: 0, ..pair.clone() })), None);
+        let moved = KeyValue { mod_revision: 301, ..pair.clone() };
+        assert_eq!(encode_with_revision(&moved), b"\xf9\xac\x02\x02\x07\xad\x02v");
+        assert_eq!(read(encode_with_revision(&moved)), moved);
+        assert_eq!(seals::lease_in(&encode_with_revision(&moved)), Some(7));
         let new = KeyValue { create_revision: OWN, lease: -1, ..pair };
         assert_eq!(seals::lease_in(&encode(&new)), Some(u64::MAX));
         assert_eq!(read(encode(&new)), KeyValue { create_revision: 900, ..new });
@@ -137,9 +163,12 @@ mod tests {
         let mut rng = Rng::new(3);
         for _ in 0..10_000 {
             let mut bytes: Vec<u8> = (0..rng.below(24)).map(|_| rng.next_u64() as u8).collect();
-            bytes.iter_mut().take(rng.below(2) as usize).for_each(|first| *first = FORMAT);
+            bytes.iter_mut().take(rng.below(2) as usize).for_each(|first| *first = FORMAT + *first % 2);
             let pair = read(bytes.clone());
-            assert!(bytes.ends_with(&pair.value) && (bytes.first() == Some(&FORMAT) || pair.value == bytes));
+            assert!(
+                bytes.ends_with(&pair.value)
+                    && (matches!(bytes[..], [FORMAT | FORMAT_WITH_REVISION, ..]) || pair.value == bytes)
+            );
         }
     }
 
@@ -158,7 +187,9 @@ mod tests {
         let all = stored_range(&client_range(&"\0".into(), &"\0".into()));
         assert!(all.contains(&stored_key(b"\xff\xff")));
         assert!(
-            [&COMPACTED[..], &OWNER, &LEASES, MEMBERS].iter().all(|key| key.starts_with(PREFIX) && !all.contains(key))
+            [&COMPACTED[..], &OWNER, &RESTORING, &LEASES, MEMBERS]
+                .iter()
+                .all(|key| key.starts_with(PREFIX) && !all.contains(key))
         );
     }
 }

@@ -1,5 +1,7 @@
 //! Revisions are timestamps in a form that stays below 2⁵³ (E2).
 
+use std::time::Duration;
+
 use types::Timestamp;
 
 /// The beginning of 2020, in Unix milliseconds.
@@ -25,6 +27,11 @@ pub fn timestamp(revision: i64) -> Timestamp {
     let logical = revision as u32 & LAST_LOGICAL;
     let logical = if logical == LAST_LOGICAL { Timestamp::MAX_LOGICAL } else { logical };
     Timestamp::from_parts(EPOCH_MS + (revision >> LOGICAL_BITS), logical)
+}
+
+/// How long the oracle takes from one revision to a later one.
+pub fn time_between(earlier: i64, later: i64) -> Duration {
+    Duration::from_millis(((later >> LOGICAL_BITS) - (earlier >> LOGICAL_BITS)).max(0) as u64)
 }
 
 /// Whether a revision stands for several timestamps. A mark or a restored version may have such a revision.
