@@ -160,6 +160,17 @@ pub enum CtlError {
     /// A change of the policy is refused.
     #[error("nothing has changed: {0}")]
     Unchanged(#[from] rights::ChangeError),
+    /// A snapshot of etcd cannot be read, or has something that a cluster does not take.
+    #[error("the snapshot {file} is refused: {cause}")]
+    Snapshot {
+        /// The file's path.
+        file: String,
+        /// What is wrong, and the way out.
+        cause: String,
+    },
+    /// The restore of such a snapshot cannot begin, or cannot go on.
+    #[error("the snapshot is not restored: {0}")]
+    NotRestored(String),
     /// Something is wrong with the cluster.
     #[error("the cluster has problems: see above")]
     Problems,
@@ -202,6 +213,8 @@ impl CtlError {
             Self::OtherKind { .. } => "RY-CTL-061",
             Self::LateStores(_) => "RY-CTL-080",
             Self::Unchanged(_) => "RY-CTL-081",
+            Self::Snapshot { .. } => "RY-CTL-090",
+            Self::NotRestored(_) => "RY-CTL-091",
         })
     }
 
@@ -217,11 +230,12 @@ impl CtlError {
     /// The status that the program ends with.
     fn status(&self) -> u8 {
         match self {
-            Self::Key(_) | Self::Usage(_) | Self::RuleFile(_) | Self::TooLong => STATUS_USAGE,
+            Self::Key(_) | Self::Usage(_) | Self::RuleFile(_) | Self::TooLong | Self::Snapshot { .. } => STATUS_USAGE,
             Self::NotReady { .. } | Self::Unfinished(_) | Self::Outage { .. } | Self::LateStores(_) => {
                 STATUS_UNREACHABLE
             }
             Self::Declined
+            | Self::NotRestored(_)
             | Self::Unexpected(_)
             | Self::NoKindChosen
             | Self::OtherKind { .. }

@@ -48,6 +48,11 @@ async fn complete(args: &CtlArgs, cluster: &AdminClient, level: u32) -> Result<(
     Ok(())
 }
 
+/// The cluster's level; 0 under a coordinator that knows none.
+pub async fn level(cluster: &AdminClient) -> Result<u32, CtlError> {
+    Ok(cluster.upgrade().await?.map_or(0, |upgrade| upgrade.level))
+}
+
 async fn status(cluster: &AdminClient) -> Result<Upgrade, CtlError> {
     let advice = "the coordinator knows no levels: upgrade it and all stores first; pd-server has none";
     cluster.upgrade().await?.ok_or_else(|| CtlError::Usage(advice.to_owned()))

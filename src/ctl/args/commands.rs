@@ -74,7 +74,7 @@ pub enum CtlCommand {
         #[command(subcommand)]
         command: Option<HoldCommand>,
     },
-    /// Revoke a user's leases of the etcd port, or prepare its keys after a restore.
+    /// Restore a snapshot of etcd, revoke a user's leases of the etcd port, or reset its keys.
     Etcd {
         #[command(subcommand)]
         command: EtcdCommand,
@@ -194,6 +194,7 @@ impl CtlCommand {
             Self::LogLevel { level, .. } => level.is_some(),
             Self::ConsistencyCheck { regions } => !regions.is_empty(),
             Self::Coordinator { command } => matches!(command, Some(CoordinatorCommand::Transfer { .. })),
+            Self::Etcd { command: EtcdCommand::Restore(restore) } => !restore.dry_run,
             Self::Split { .. } | Self::Transfer { .. } | Self::Compact { .. } | Self::Etcd { .. } => true,
             _ => false,
         }
@@ -229,14 +230,39 @@ pub enum CoordinatorCommand {
 /// What may be done with the keys of the etcd port.
 #[derive(Clone, Debug, Subcommand)]
 pub enum EtcdCommand {
-    /// Run this after a restore into the same cluster, while no server runs with --etcd-addr. The next start with
-    /// --etcd-addr then ends all leases, and compacts the history.
+    /// Take over the keys, leases and users of a file of `etcdctl snapshot save`, with their revisions. No server may
+    /// run with --etcd-addr meanwhile. After an interruption, repeat the command.
+    Restore(EtcdRestoreArgs),
+    /// End an unfinished `etcd restore` without its file. The port then serves the keys without a lease as they are,
+    /// which may be a part. No server may run with --etcd-addr meanwhile.
+    GiveUp,
+    /// Run this after the restore of a backup into the same cluster, while no server runs with --etcd-addr. The next
+    /// start with --etcd-addr then ends all leases, and compacts the history.
     Reset,
     /// Revoke all leases that a user has granted, and delete their keys. They outlive a deleted user.
     Revoke {
         #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
         user: String,
     },
+}
+
+/// `raftyard ctl etcd restore`.
+#[derive(Clone, Debug, Args)]
+pub struct EtcdRestoreArgs {
+    /// A snapshot of etcd 3.4 to 3.6, or of an etcd port.
+    pub file: std::path::PathBuf,
+    /// Delete the present keys and leases of the etcd port. All other keys stay.
+    #[arg(long)]
+    pub replace: bool,
+    /// Make all checks, show what the file has, and change nothing.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Leave the file's users and roles out.
+    #[arg(long)]
+    pub skip_users: bool,
+    /// Go on although rights were on in the file, and are off in this cluster.
+    #[arg(long)]
+    pub without_rights: bool,
 }
 
 /// `raftyard ctl locks`.

@@ -13,7 +13,9 @@ use std::time::Duration;
 use clap::Args;
 use net::{CertificateFiles, Security};
 
-pub use self::commands::{CoordinatorCommand, CtlCommand, EtcdCommand, HoldCommand, LocksArgs, UpgradeCommand};
+pub use self::commands::{
+    CoordinatorCommand, CtlCommand, EtcdCommand, EtcdRestoreArgs, HoldCommand, LocksArgs, UpgradeCommand,
+};
 pub use self::groups::with_groups;
 pub use self::operators::{NewOperator, OperatorCommand, SplitBy};
 pub use self::placement::{ConfigCommand, RuleCommand, SchedulerCommand};

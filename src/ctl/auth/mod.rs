@@ -25,7 +25,7 @@ pub async fn run(
     command: &RightsCommand,
 ) -> Result<(), CtlError> {
     if command.is_change() {
-        return apply(args, cluster, output, &changes(command.clone(), output)?).await;
+        return apply(args, cluster, output, &changes(cluster, command.clone(), output).await?).await;
     }
     let state = cluster.auth().await?;
     output.show(&show::object(&state), || match command {
@@ -37,7 +37,7 @@ pub async fn run(
     })
 }
 
-fn changes(command: RightsCommand, output: Output) -> Result<Vec<Change>, CtlError> {
+async fn changes(cluster: &AdminClient, command: RightsCommand, output: Output) -> Result<Vec<Change>, CtlError> {
     use RightsCommand::{Auth, Quota, Role, User};
     let Output { keys, is_etcd, .. } = output;
     let stored = |prefix: &str| keys.parse(prefix).map(|prefix| Key(output.stored_key(prefix)));
@@ -45,10 +45,13 @@ fn changes(command: RightsCommand, output: Output) -> Result<Vec<Change>, CtlErr
         User(UserCommand::List) | Role(RoleCommand::List) | Auth(AuthCommand::Show { .. }) => Vec::new(),
         User(UserCommand::Add { user, roles, password_stdin, confine }) => {
             let confine = confine.map(|prefix| keys.parse(&prefix)).transpose()?.map(Key);
-            vec![Change::AddUser { user, password: password_stdin.then(password::read).transpose()?, roles, confine }]
+            let password = if password_stdin { Some(password::read(cluster).await?) } else { None };
+            vec![Change::AddUser { user, password, roles, confine }]
         }
         User(UserCommand::Delete { user }) => vec![Change::DeleteUser { user }],
-        User(UserCommand::Passwd { user }) => vec![Change::SetPassword { user, password: Some(password::read()?) }],
+        User(UserCommand::Passwd { user }) => {
+            vec![Change::SetPassword { user, password: Some(password::read(cluster).await?) }]
+        }
         User(UserCommand::Grant { user, role }) => vec![Change::GrantRole { user, role }],
         User(UserCommand::Revoke { user, role }) => vec![Change::RevokeRole { user, role }],
         Role(RoleCommand::Add { role }) => vec![Change::AddRole { role }],

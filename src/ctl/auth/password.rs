@@ -2,17 +2,20 @@
 
 use std::io::{self, BufRead, Read};
 
+use client::admin::AdminClient;
 use rights::Password;
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use services::access::random_secret;
 
 use crate::ctl::error::CtlError;
+use crate::ctl::upgrade::level;
 
 const MAX_BYTES: usize = 1024;
 
-/// Reads a password, and gives its hash (J17). A terminal asks twice, and does not show it.
-pub fn read() -> Result<Password, CtlError> {
-    Ok(Password::new(&ask_password(&["Password: ", "Again: "])?, random_secret()))
+/// Reads a password, and gives a hash that the cluster knows (J17, M6). A terminal asks twice, and does not show it.
+pub async fn read(cluster: &AdminClient) -> Result<Password, CtlError> {
+    let password = ask_password(&["Password: ", "Again: "])?;
+    Ok(Password::at_level(level(cluster).await?, &password, random_secret()))
 }
 
 /// Reads a password. A terminal asks each of one or more questions, and the answers must be equal.

@@ -16,7 +16,8 @@ set -e";
 pub fn object(AuthState { policy, late_stores, quotas }: &AuthState) -> Value {
     let user = |(name, user): (&String, &User)| {
         let confine = user.confine.as_ref().map(|prefix| Notation::Hex.show(&prefix.0));
-        json!({ "name": name, "roles": user.roles, "has_password": user.password.is_some(), "confine": confine })
+        json!({ "name": name, "roles": user.roles, "has_password": user.password.is_some(), "confine": confine,
+            "password_hash": user.password.map(|password| if password.is_bcrypt() { "bcrypt" } else { "pbkdf2" }) })
     };
     let grant = |(right, flags): (Right, Flags)| {
         let flags = flags.into_iter().map(|(name, value)| (name, value.map_or(Value::Bool(true), Value::from)));
@@ -75,10 +76,11 @@ fn prefix_flags(stored: &[u8], keys: Notation) -> Flags {
 
 pub fn users(policy: &Policy, keys: Notation) -> String {
     let row = |(name, user): (&String, &User)| {
+        let password = user.password.map_or("no", |hash| if hash.is_bcrypt() { "yes" } else { "yes, not for etcd" });
         [
             left("user", name),
             left("roles", list(user.roles.iter().cloned())),
-            left("password", if user.password.is_some() { "yes" } else { "no" }),
+            left("password", password),
             left("confined to", list(user.confine.iter().map(|prefix| keys.show(&prefix.0)))),
         ]
     };

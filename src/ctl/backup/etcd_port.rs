@@ -6,9 +6,10 @@ use std::sync::Arc;
 use backup::{BackupError, IsLeased};
 use client::admin::{AdminClient, Gathered, STATUS_TIMEOUT};
 use client::http::Method;
-use types::{ClusterId, KeyRange};
+use types::{ClusterId, KeyRange, level};
 
 use crate::ctl::error::CtlError;
+use crate::ctl::upgrade;
 use crate::hints;
 
 pub fn has_keys_in(range: &KeyRange) -> bool {
@@ -26,10 +27,18 @@ pub async fn refusal(
     let silent = settings.failed.first().filter(|_| is_adopted);
     Ok(running_port(&settings).or(silent.map(|(store, _)| {
         BackupError::Usage(format!(
-            "the status port of store {store} does not answer, so its etcd port may use the keys below 'etcd/': if no \
-             server runs with --etcd-addr, run `raftyard ctl etcd reset`, and repeat this command"
+            "the status port of store {store} does not answer, so its etcd port may use the keys below 'etcd/': start \
+             that store, and repeat this command; if it is lost, and no server runs with --etcd-addr, first run \
+             `raftyard ctl etcd reset`, which ends all leases of the port and deletes their keys"
         ))
     })))
+}
+
+/// The error for a write of the keys of an etcd snapshot, unless each store knows them (M1).
+pub async fn level_refusal(admin: &AdminClient) -> Result<Option<BackupError>, CtlError> {
+    let advice = "an earlier release would misread the keys of an etcd snapshot: upgrade all servers, and run \
+                  `raftyard ctl upgrade finish`; a cluster under pd-server cannot take them";
+    Ok((upgrade::level(admin).await? < level::ETCD_FILES).then(|| BackupError::Usage(advice.to_owned())))
 }
 
 /// Whether a server says that it runs the port.
@@ -46,7 +55,7 @@ fn running_port(settings: &Gathered) -> Option<BackupError> {
     let address = ports.find(|address| !address.is_empty())?;
     Some(BackupError::Usage(format!(
         "the etcd port at {address} uses the keys below 'etcd/': restart all servers without --etcd-addr, repeat this \
-         command, and add the flag again; or leave these keys out"
+         command, and add the flag again"
     )))
 }
 

@@ -6,11 +6,11 @@ pub(super) mod etcd_port;
 mod generations;
 mod input;
 mod plan;
-mod progress;
+pub(super) mod progress;
 mod regions;
 mod sink;
 mod time;
-mod users;
+pub(super) mod users;
 
 use std::io::{self, IsTerminal};
 use std::path::Path;
@@ -240,6 +240,9 @@ impl Bulk<'_> {
         if replace {
             range.refuse_empty_keys()?;
         }
+        if Path::new(&folder.folder).is_file() {
+            hints::tell("a backup is a directory: for a snapshot of etcd, use `raftyard ctl etcd restore FILE`");
+        }
         let folder = open(folder)?;
         let mut wanted = self.saved_range(range)?;
         let backup = Backup::open_at(&*folder, at).await.inspect_err(tell_times)?;
@@ -267,6 +270,9 @@ impl Bulk<'_> {
         let etcd_client = cluster.client().ok().filter(|_| etcd_port::has_keys_in(&range));
         if let Some(client) = etcd_client {
             etcd_port::refusal(self.admin, client, id).await?.map_or(Ok(()), Err)?;
+            if backup.has_revisions(&range) {
+                etcd_port::level_refusal(self.admin).await?.map_or(Ok(()), Err)?;
+            }
         }
         let speed = Speed::of(self.admin, workers.workers).await;
         hints::tell(&speed.of_restore(backup.bytes_for(&range), limit(rate)));
@@ -342,6 +348,10 @@ impl Bulk<'_> {
             hints::tell("nothing was written");
             return Err(refusal.into());
         }
+        let too_new = match client.filter(|_| !self.admin.is_caller_limited()) {
+            Some(_) => etcd_port::level_refusal(self.admin).await?,
+            None => None,
+        };
         let now_ms = SystemWallClock.unix_ms();
         let mut expired = 0_u64;
         let mut has_etcd_keys = false;
@@ -355,6 +365,8 @@ impl Bulk<'_> {
         let mut rows = kept.map(|row| {
             let row = row?;
             expired += u64::from((1..=now_ms).contains(&row.end_ms));
+            let has_revision = mvcc::seals::has_revision(&row.record.key, &row.record.value);
+            too_new.as_ref().filter(|_| has_revision).map_or(Ok(()), |refusal| Err(refusal.clone()))?;
             has_etcd_keys |= row.record.key.starts_with(etcd::PREFIX);
             refusal.as_ref().filter(|_| has_etcd_keys).map_or(Ok(row), |refusal| Err(refusal.clone()))
         });

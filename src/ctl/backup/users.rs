@@ -77,6 +77,37 @@ impl Saved {
     }
 }
 
+/// Refuses a restore into a full prefix, and warns of one that it may fill. Gives the cluster's policy.
+pub async fn check_quotas(
+    admin: &AdminClient,
+    range: &KeyRange,
+    bytes_for: impl Fn(&KeyRange) -> u64,
+) -> Result<Policy, CtlError> {
+    let state = match admin.auth().await {
+        Err(AskError::Refused { status: 501, .. }) => AuthState::default(),
+        state => state?,
+    };
+    for QuotaUsage { prefix, quota, used_bytes } in &state.quotas {
+        let part = KeyRange::prefix(&prefix.0).intersect(range);
+        if part.is_empty() {
+            continue;
+        }
+        let (keys, remedy) = (NamedPrefix(&prefix.0), "run `raftyard ctl quota remove --prefix PREFIX` for it first");
+        if quota.is_full {
+            return Err(CtlError::Usage(format!("{keys} has used its quota, and would refuse the restore: {remedy}")));
+        }
+        // The replaced keys count until GC.
+        let most = used_bytes.unwrap_or(0).saturating_add(bytes_for(&part));
+        if quota.is_full_at(most) {
+            let (most, size) = (bytes(most), bytes(quota.bytes));
+            tell(&format!(
+                "warning: {keys} may grow to {most}, and its quota of {size} may stop the restore halfway: {remedy}"
+            ));
+        }
+    }
+    Ok(state.policy)
+}
+
 /// The steps of a restore around its data. None of them fails the restore, and each says what it does.
 pub struct Restore<'a> {
     admin: &'a AdminClient,
@@ -97,32 +128,8 @@ impl<'a> Restore<'a> {
         range: &KeyRange,
         is_wanted: bool,
     ) -> Result<Self, CtlError> {
-        let state = match admin.auth().await {
-            Err(AskError::Refused { status: 501, .. }) => AuthState::default(),
-            state => state?,
-        };
-        for QuotaUsage { prefix, quota, used_bytes } in &state.quotas {
-            let part = KeyRange::prefix(&prefix.0).intersect(range);
-            if part.is_empty() {
-                continue;
-            }
-            let (keys, remedy) =
-                (NamedPrefix(&prefix.0), "run `raftyard ctl quota remove --prefix PREFIX` for it first");
-            if quota.is_full {
-                return Err(CtlError::Usage(format!(
-                    "{keys} has used its quota, and would refuse the restore: {remedy}"
-                )));
-            }
-            // The replaced keys count until GC. The backup's figure is a bound: whole files, without compression.
-            let most = used_bytes.unwrap_or(0).saturating_add(backup.bytes_for(&part));
-            if quota.is_full_at(most) {
-                let (most, size) = (bytes(most), bytes(quota.bytes));
-                tell(&format!(
-                    "warning: {keys} may grow to {most}, and its quota of {size} may stop the restore halfway: {remedy}"
-                ));
-            }
-        }
-        let present = state.policy;
+        // The backup's figure is a bound: whole files, without compression.
+        let present = check_quotas(admin, range, |part| backup.bytes_for(part)).await?;
         Ok(Self { admin, saved, present, is_wanted: is_wanted && *range == KeyRange::all(), has_restored: false })
     }
 

@@ -269,7 +269,7 @@ fn the_port_names_its_version_and_what_it_does_not_serve() {
     run(async {
         let fronts = Fronts::single(ClusterShape::default().setting("ETCD__VERSION", "3.6.1")).await;
         assert_eq!(fronts.at(0).call("maintenance/status", json!({})).await["version"], "3.6.1");
-        let refused = Endpoint::new(&fronts.addresses[0], Wire::Grpc).call("maintenance/snapshot", json!({})).await;
-        assert_error(&refused, "does not serve /etcdserverpb.Maintenance/Snapshot");
+        let refused = Endpoint::new(&fronts.addresses[0], Wire::Grpc).call("maintenance/hash", json!({})).await;
+        assert_error(&refused, "does not serve /etcdserverpb.Maintenance/Hash");
     });
 }

@@ -140,7 +140,8 @@ impl Endpoint {
             "lease/keepalive" "/etcdserverpb.Lease/LeaseKeepAlive" LeaseKeepAliveRequest LeaseKeepAliveResponse
             "lease/timetolive" "/etcdserverpb.Lease/LeaseTimeToLive" LeaseTimeToLiveRequest LeaseTimeToLiveResponse
             "lease/leases" "/etcdserverpb.Lease/LeaseLeases" LeaseLeasesRequest LeaseLeasesResponse
-            "maintenance/snapshot" "/etcdserverpb.Maintenance/Snapshot" StatusRequest HeaderResponse
+            "maintenance/snapshot" "/etcdserverpb.Maintenance/Snapshot" SnapshotRequest SnapshotResponse
+            "maintenance/hash" "/etcdserverpb.Maintenance/Hash" StatusRequest HeaderResponse
             "maintenance/alarm" "/etcdserverpb.Maintenance/Alarm" AlarmRequest AlarmResponse
             "auth/authenticate" "/etcdserverpb.Auth/Authenticate" AuthenticateRequest AuthenticateResponse
             "auth/user/changepw" "/etcdserverpb.Auth/UserChangePassword" AuthUserChangePasswordRequest HeaderResponse

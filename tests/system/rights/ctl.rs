@@ -161,7 +161,10 @@ fn the_script_makes_an_equal_policy() {
         assert!(roles.contains("--etcd --prefix /app/"), "{roles}");
         assert_eq!(roles.matches("--table").count(), 1, "{roles}");
         let shown: Value = serde_json::from_str(&old.ctl(ADMIN, &["auth", "show", "--json"]).unwrap()).unwrap();
-        assert_eq!(shown["users"][0], json!({ "name": "-h", "roles": [], "has_password": false, "confine": "2DFD" }));
+        assert_eq!(
+            shown["users"][0],
+            json!({ "name": "-h", "roles": [], "has_password": false, "password_hash": null, "confine": "2DFD" })
+        );
         assert_eq!(shown["roles"][5]["grants"], json!([{ "right": "read", "table": "-my table" }]));
         let script = old.ctl(ADMIN, &["auth", "show", "--script"]).unwrap();
         assert!(script.ends_with("auth enable"), "{script}");

@@ -54,7 +54,11 @@ fn users_history_tables_and_leases_go_on() {
         .await;
         let parse = |text: String| serde_json::from_str::<Value>(&text).unwrap();
         let shown = parse(guarded.ctl(ADMIN, &["auth", "show", "--json"]).unwrap());
-        let written = parse(text(&files, "users.json"));
+        let mut written = parse(text(&files, "users.json"));
+        // The release has only this hash, and does not name it.
+        for user in written["users"].as_array_mut().unwrap() {
+            user["password_hash"] = (user["has_password"] == true).then_some("pbkdf2").into();
+        }
         for field in ["enabled", "revision", "roles", "spaces", "users"] {
             assert_eq!(shown[field], written[field], "{field}");
         }

@@ -3,11 +3,14 @@
 use std::path::Path;
 use std::process::Command;
 
-use rights::{DENIED, Right, Scope};
+use rights::{Change, DENIED, Password, Right, Scope, Secret};
+use serde_json::json;
 
+use super::etcd_port::token;
 use super::outsiders::page;
 use super::{ADMIN, Guarded, STORE, raw, transactional};
 use crate::client_go::program::Program;
+use crate::etcd::calls::Endpoint;
 use crate::support::process::this_version;
 use crate::support::settings::release_with_etcd_port;
 use crate::support::wait::until;
@@ -45,6 +48,7 @@ fn a_released_version_gets_rights_under_load() {
 
 /// Rights begin in a mixed cluster, and leaders of both versions change them.
 async fn turn_on_and_upgrade(guarded: &mut Guarded) {
+    set_passwords(guarded, "released");
     for store in 0..3 {
         guarded.cluster.stores[store].stop_in_order().await;
         guarded.cluster.stores[store].start_as(&this_version()).await;
@@ -52,7 +56,9 @@ async fn turn_on_and_upgrade(guarded: &mut Guarded) {
         if store == 0 {
             guarded.user_with(USER, &[(Right::ReadWrite, Scope::All)]).await;
             guarded.enable().await;
+            set_passwords(guarded, "mixed");
         }
+        check_passwords(guarded, &["released", "mixed"]).await;
         let monitor = format!("eye-{store}");
         guarded.add_user(&monitor, &[rights::MONITOR], None).await;
         for asked in 0..3 {
@@ -64,10 +70,43 @@ async fn turn_on_and_upgrade(guarded: &mut Guarded) {
     // A store of the release would ignore a quota (J21).
     let quota = ["quota", "set", "--prefix", "filled/", "1KiB"];
     assert!(guarded.ctl(STORE, &quota).unwrap_err().contains("upgrade finish"));
+    let early = Change::SetPassword { user: USER.into(), password: Some(Password::at_level(2, "p", Secret([1; 32]))) };
+    assert!(guarded.try_change(&early).await.unwrap_err().to_string().contains("upgrade finish"));
+    if !guarded.etcd.is_empty() {
+        assert!(guarded.ctl(STORE, &["etcd", "restore", "any.db"]).unwrap_err().contains("upgrade finish"));
+    }
     guarded.ctl(STORE, &["upgrade", "finish", "--yes", "--timeout", "50"]).unwrap();
+    set_passwords(guarded, "finished");
+    check_passwords(guarded, &["released", "mixed", "finished"]).await;
+    let mut users = guarded.admin(STORE).auth().await.unwrap().policy.users;
+    users.retain(|_, user| user.password.is_some_and(|password| password.is_bcrypt()));
+    assert_eq!(Vec::from_iter(users.keys()), ["finished-71"]);
     guarded.ctl(STORE, &["kv", "put", "filled/large", &"v".repeat(64 << 10)]).unwrap();
     guarded.ctl(STORE, &quota).unwrap();
     guarded.says(&["kv", "put", "filled/next", "v"], rights::QUOTA_EXCEEDED).await;
+}
+
+/// Around what bcrypt reads, and the longest one (M6).
+const PASSWORD_BYTES: [usize; 3] = [71, 72, 1024];
+
+fn set_passwords(guarded: &Guarded, stage: &str) {
+    for bytes in PASSWORD_BYTES {
+        let words = ["user", "add", &format!("{stage}-{bytes}"), "--password-stdin"];
+        guarded.ctl_with_input(STORE, &words, &"p".repeat(bytes)).unwrap();
+    }
+}
+
+/// At each etcd port. The last byte counts too.
+async fn check_passwords(guarded: &Guarded, stages: &[&str]) {
+    for (address, stage) in guarded.etcd.iter().flat_map(|address| stages.iter().map(move |stage| (address, stage))) {
+        let port = Endpoint::secured(address, &guarded.security(ADMIN));
+        for bytes in PASSWORD_BYTES {
+            let name = format!("{stage}-{bytes}");
+            token(&port, &name, &"p".repeat(bytes)).await;
+            let wrong = json!({ "name": name, "password": "p".repeat(bytes - 1) + "q" });
+            assert_eq!(port.call("auth/authenticate", wrong).await["code"], 3, "{name}");
+        }
+    }
 }
 
 /// A server goes back when it is the only new one, and again when all are new.

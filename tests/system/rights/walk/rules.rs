@@ -111,7 +111,7 @@ const ETCD: Table = &[
     (Write, "rpc /v3lockpb.Lock/", "Lock Unlock"),
     (Read, "rpc /v3electionpb.Election/", "Leader Observe"),
     (Write, "rpc /v3electionpb.Election/", "Campaign Proclaim Resign"),
-    (Root, "rpc /etcdserverpb.", "KV/Compact Maintenance/Defragment"),
+    (Root, "rpc /etcdserverpb.", "KV/Compact Maintenance/Defragment Maintenance/Snapshot"),
     (Root, "rpc /etcdserverpb.Auth/", "AuthEnable AuthDisable UserAdd UserList UserDelete UserChangePassword
         UserGrantRole UserRevokeRole RoleAdd RoleList RoleDelete RoleGrantPermission RoleRevokePermission"),
 ];

@@ -1,12 +1,13 @@
 //! etcd's service Auth. Questions and logins go by this server's copy of the policy, and changes to the coordinator.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use client::admin::{AdminClient, AskError, AuthState};
 use etcd::{Error, Front};
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::permission::Type;
-use rights::{Change, ChangeError, Key, Need, Password, Policy, ROOT, Right, Scope};
+use rights::{Change, ChangeError, Grant, Key, Need, Password, Policy, ROOT, Scope};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 use tonic::Code::{FailedPrecondition, InvalidArgument, Unknown};
@@ -30,9 +31,6 @@ const NO_USER: Error = auth_error(FailedPrecondition, "etcdserver: user name not
 const NO_ROLE: Error = auth_error(FailedPrecondition, "etcdserver: role name not found");
 const BAD_CHANGE: Error = auth_error(InvalidArgument, "etcdserver: invalid auth management");
 
-const RIGHTS: [(Type, Right); 3] =
-    [(Type::Read, Right::Read), (Type::Write, Right::Write), (Type::Readwrite, Right::ReadWrite)];
-
 type Changed = Result<pb::HeaderResponse, Error>;
 
 pub(super) struct Auth {
@@ -49,6 +47,10 @@ impl Auth {
         Self { front, judge, admin, logins: Logins::new(), turn: Mutex::default() }
     }
 
+    fn level(&self) -> u32 {
+        self.front.config().level.load(Ordering::Relaxed)
+    }
+
     /// Gives the user's token (J16).
     pub(super) async fn log_in(&self, access: &Access, login: pb::AuthenticateRequest) -> Result<String, Error> {
         let pb::AuthenticateRequest { name, password } = login;
@@ -57,7 +59,8 @@ impl Auth {
         }
         let stored = self.judge.rules().policy().users.get(&name).and_then(|user| user.password);
         let attempt = Attempt { access, user: stored.map(|_| name.as_str()) };
-        let fits = self.logins.fits(machine(access), &name, password, stored.unwrap_or_default()).await?;
+        let fits =
+            self.logins.fits(machine(access), &name, password, stored.unwrap_or(Password::decoy(self.level()))).await?;
         // The password may have changed during the wait. The old one must not get the new token.
         let rules = self.judge.rules();
         let token = match rules.policy().users.get(&name).map(|user| user.password) {
@@ -94,11 +97,7 @@ impl Auth {
         let rules = self.judge.rules();
         let caller = access.rights().user().and_then(|user| rules.policy().users.get(user));
         Check::new(access).root_unless(caller.is_some_and(|caller| caller.roles.contains(name)))?;
-        let granted = rules.policy().roles.get(name).ok_or(NO_ROLE)?.iter().filter_map(|grant| {
-            let Scope::Etcd(Key(key), Key(range_end)) = grant.scope.clone() else { return None };
-            let (kind, _) = RIGHTS.into_iter().find(|(_, right)| *right == grant.right)?;
-            Some(pb::Permission { perm_type: kind.into(), key, range_end })
-        });
+        let granted = rules.policy().roles.get(name).ok_or(NO_ROLE)?.iter().filter_map(etcd::permission_of);
         let all = pb::Permission { perm_type: Type::Readwrite.into(), key: "".into(), range_end: "\0".into() };
         let perm = if name == ROOT { vec![all] } else { granted.collect() };
         Ok(pb::AuthRoleGetResponse { header: self.front.header(), perm })
@@ -122,14 +121,15 @@ impl Auth {
         if !ready_made.is_empty() || password.len() > MAX_PASSWORD_BYTES {
             return Err(Error::Invalid(format!("give a password of at most {MAX_PASSWORD_BYTES} bytes, and no hash")));
         }
-        if password.is_empty() { Ok(None) } else { self.logins.hash(machine(access), password).await.map(Some) }
+        if password.is_empty() {
+            return Ok(None);
+        }
+        self.logins.hash(machine(access), password, self.level()).await.map(Some)
     }
 
     pub(super) async fn grant(&self, access: &Access, request: pb::AuthRoleGrantPermissionRequest) -> Changed {
-        let pb::Permission { perm_type, key, range_end } =
-            request.perm.ok_or(auth_error(InvalidArgument, "etcdserver: permission not given"))?;
-        let (_, right) = RIGHTS.into_iter().find(|(kind, _)| *kind as i32 == perm_type).ok_or(BAD_CHANGE)?;
-        let scope = Scope::Etcd(Key(key), Key(range_end));
+        let permission = request.perm.ok_or(auth_error(InvalidArgument, "etcdserver: permission not given"))?;
+        let Grant { scope, right } = etcd::grant_of(permission).ok_or(BAD_CHANGE)?;
         self.change(access, Change::Grant { role: request.name, scope, right, add_role: false }).await
     }
 

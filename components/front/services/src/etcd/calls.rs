@@ -83,6 +83,7 @@ pub(super) const CALLS: &[(&str, &[&str], Handler)] = &[
     ("/etcdserverpb.Maintenance/Status", &["/maintenance/status"], unary::<pb::StatusRequest>),
     ("/etcdserverpb.Maintenance/Alarm", &["/maintenance/alarm"], unary::<pb::AlarmRequest>),
     ("/etcdserverpb.Maintenance/Defragment", &["/maintenance/defragment"], unary::<pb::DefragmentRequest>),
+    ("/etcdserverpb.Maintenance/Snapshot", &["/maintenance/snapshot"], snapshot),
     ("/v3lockpb.Lock/Lock", &["/lock/lock"], lock),
     ("/v3lockpb.Lock/Unlock", &["/lock/unlock"], unary::<pb::UnlockRequest>),
     ("/v3electionpb.Election/Campaign", &["/election/campaign"], campaign),
@@ -320,6 +321,29 @@ fn observe(service: Arc<Service>, caller: Caller, request: Request) -> BoxFuture
             let leader = Check::new(&access).observe(&name).map_err(of_stream).and(leader);
             Ok(wire.encode(&leader.map_err(|error| member.failure(&error))?, true))
         });
+        Ok(respond(wire, service.until_dismissal(requires_leader, revoked, answers.boxed())).await)
+    })
+}
+
+fn snapshot(service: Arc<Service>, caller: Caller, request: Request) -> BoxFuture<'static, Response> {
+    let Caller { wire, mut access, requires_leader } = caller;
+    answer(wire, async move {
+        let pb::SnapshotRequest {} = wire.decode(service.message(wire, request).await?)?;
+        // Before the refresh: the caller gets no policy that it was not judged by.
+        let rules = service.auth.judge.rules();
+        access.refresh();
+        Check::new(&access).need(Need::Root).map_err(|error| service.member.failure(&error))?;
+        access.audit_reading();
+        let (out, parts) = futures::channel::mpsc::channel(1);
+        let member = Arc::clone(&service.member);
+        // A task, because a snapshot must end also when its client reads nothing.
+        let saved = tokio::spawn(async move {
+            member.front.snapshot(rules.policy(), out).await.map_err(|error| member.failure(&error))
+        });
+        let failure = stream::once(saved)
+            .filter_map(|saved| ready(saved.unwrap_or_else(|_| Err(status(&Error::Stopped))).err().map(Err)));
+        let answers = parts.map(move |part| Ok(wire.encode(&part, true))).chain(failure);
+        let revoked = revocation(access, |check| check.need(Need::Root));
         Ok(respond(wire, service.until_dismissal(requires_leader, revoked, answers.boxed())).await)
     })
 }

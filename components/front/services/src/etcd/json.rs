@@ -177,6 +177,7 @@ requests! {
     AlarmRequest { action by |value| variant(value, AlarmAction::from_str_name) }
     StatusRequest {}
     DefragmentRequest {}
+    SnapshotRequest {}
     LockRequest { name, lease }
     UnlockRequest { key }
     CampaignRequest { name, lease, value }
@@ -291,6 +292,7 @@ answers! {
     MemberListResponse { header, members }
     Member { id = "ID", name, peer_ur_ls = "peerURLs", client_ur_ls = "clientURLs", is_learner = "isLearner" }
     AlarmResponse { header, alarms }
+    SnapshotResponse { header, remaining_bytes, blob }
     HeaderResponse { header }
     LockResponse { header, key }
     CampaignResponse { header, leader }

@@ -43,9 +43,9 @@ impl Logins {
     }
 
     /// Hashes a new password. All those of a machine share the queue of the empty name.
-    pub(super) async fn hash(&self, from: Machine, password: String) -> Result<Password, Error> {
+    pub(super) async fn hash(&self, from: Machine, password: String, level: u32) -> Result<Password, Error> {
         let turn = self.queue(from, "")?.lock_owned().await;
-        self.run(turn, move || Password::new(&password, random_secret())).await
+        self.run(turn, move || Password::at_level(level, &password, random_secret())).await
     }
 
     pub(super) async fn fits(&self, from: Machine, name: &str, guess: String, stored: Password) -> Result<bool, Error> {

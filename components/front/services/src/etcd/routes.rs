@@ -167,8 +167,8 @@ async fn unserved(request: Request) -> Response {
     let path: String = request.uri().path().chars().take(100).collect();
     let wire = wire_of(&request);
     let reason = format!(
-        "the etcd port does not serve {path}: it has KV, Watch, Lease, Lock, Election, Auth, Status and MemberList of etcd's API 3; \
-         `raftyard ctl` manages members and backups, with the server's --addr as --pd"
+        "the etcd port does not serve {path}: it has KV, Watch, Lease, Lock, Election, Auth, Status, Snapshot and MemberList of etcd's API 3; \
+         `raftyard ctl` manages members, with the server's --addr as --pd"
     );
     let is_of_etcd =
         path.split('/').nth(2).is_some_and(|part| UNSERVED.contains(&part)) && request.method() == Method::POST;

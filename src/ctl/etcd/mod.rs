@@ -1,5 +1,7 @@
 //! `raftyard ctl etcd`: the keys and leases of the etcd port.
 
+mod restore;
+
 use client::admin::AdminClient;
 use serde_json::json;
 use types::ClusterKind;
@@ -21,6 +23,8 @@ pub async fn run(
     command: &EtcdCommand,
 ) -> Result<(), CtlError> {
     match command {
+        EtcdCommand::Restore(wanted) => restore::run(args, admin, kind, output, wanted).await,
+        EtcdCommand::GiveUp => restore::give_up(args, admin, kind, output).await,
         EtcdCommand::Reset => reset(args, admin, kind, output).await,
         EtcdCommand::Revoke { user } => revoke(args, kind, output, user).await,
     }
