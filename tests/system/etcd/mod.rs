@@ -11,6 +11,7 @@ mod keys;
 mod kubernetes;
 mod memory;
 mod model;
+mod moving;
 mod outages;
 mod patroni;
 mod requests;
@@ -143,13 +144,17 @@ pub struct RealEtcd {
 
 impl RealEtcd {
     pub async fn start() -> Self {
-        let data = TempDir::new().unwrap();
+        Self::start_in(TempDir::new().unwrap()).await
+    }
+
+    /// The directory may have data, below `etcd-data`.
+    pub async fn start_in(data: TempDir) -> Self {
         let address = free_address();
         let [clients, peers] = [&address, &free_address()].map(|address| format!("http://{address}"));
         let mut command = Command::new("etcd");
         command
             .arg("--data-dir")
-            .arg(data.path().join("etcd"))
+            .arg(data.path().join("etcd-data"))
             .args(["--initial-cluster", &format!("default={peers}")]);
         command.args(["--listen-client-urls", &clients, "--advertise-client-urls", &clients]);
         command.args(["--listen-peer-urls", &peers, "--initial-advertise-peer-urls", &peers]);
