@@ -142,6 +142,19 @@ impl From<coordinator::Bounds> for Bounds {
     }
 }
 
+impl From<types::ClusterRole> for coordinator::ClusterRole {
+    fn from(role: types::ClusterRole) -> Self {
+        let [since, epoch, heard, caught_up, consistent_from] = role.to_numbers();
+        Self { since, epoch, heard, caught_up, consistent_from }
+    }
+}
+
+impl From<coordinator::ClusterRole> for types::ClusterRole {
+    fn from(role: coordinator::ClusterRole) -> Self {
+        Self::from_numbers([role.since, role.epoch, role.heard, role.caught_up, role.consistent_from])
+    }
+}
+
 impl From<MemberChange> for log::MemberChange {
     fn from(change: MemberChange) -> Self {
         Self { kind: change.kind as u32, peer_id: change.peer.0, store_id: change.store.0 }

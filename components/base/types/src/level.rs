@@ -12,5 +12,7 @@ pub const TICKETS: u32 = 2;
 pub const QUOTAS: u32 = 2;
 /// Each store knows the marker of a restore, values with their revisions, and bcrypt (M1).
 pub const ETCD_FILES: u32 = 2;
+/// Each store refuses the writes of clients in a standby (M8).
+pub const STANDBY: u32 = 2;
 /// The level of this program.
 pub const NEWEST: u32 = REBUILD;

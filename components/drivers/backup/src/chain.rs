@@ -11,7 +11,7 @@ use txn::watch::{Batch, ByteWatch, Hold, Order, Start, WatchError, WatchOptions}
 use types::{ClusterId, Instant, Timestamp};
 
 use crate::chunk::ChunkWriter;
-use crate::cluster::Failure;
+use crate::cluster::{Failure, retry};
 use crate::error::BackupError;
 use crate::folder::{Folder, damaged, exists, failed, path};
 use crate::following::{FollowEvent, FollowOptions};
@@ -139,7 +139,10 @@ impl Chain<'_> {
         // The time of the writes counts too, or the backup would be further behind than one period and one write.
         let mut due = self.followed.now() + options.period;
         while !is_enough(self.last.resolved) {
-            let segment = self.write_chunks(due, is_enough).await;
+            let mut segment = self.write_chunks(due, is_enough).await;
+            if segment.is_ok() && self.may_have_parts().await? {
+                segment = Err(Stop::Broken("this standby has had a part of a transaction".to_owned()));
+            }
             if let Err(Stop::Broken(cause) | Stop::Failed(BackupError::Usage(cause))) = &segment {
                 // A new watch might not meet the cause again. If this fails, the next base ends the generation.
                 drop(self.folder.put(ENDED_FILE, format!("{cause}\n").into()).await);
@@ -162,6 +165,12 @@ impl Chain<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Ask behind the segment's mark: a replicator reports a part before it writes one (M10).
+    async fn may_have_parts(&mut self) -> Result<bool, BackupError> {
+        let client = self.followed.client;
+        Ok(retry(|| client.safe_points()).await?.role.consistent_from > self.last.resolved)
     }
 
     /// A put makes a folder anew that was moved or deleted, and a segment is of no use without the earlier files (K13).

@@ -6,7 +6,7 @@ use txn::{Client, LongRead};
 use types::{ColumnFamily, KeyRange, Timestamp};
 
 use crate::cluster::{ClusterAccess, Failure, Found, Served, retry};
-use crate::error::Result;
+use crate::error::{BackupError, Result};
 
 /// The timeout of the first try of a page. After this time the reader learns of a lock, and can turn to other ranges.
 const FIRST_TRY: Duration = Duration::from_secs(2);
@@ -59,6 +59,18 @@ impl<'a> Source<'a> {
                 Beginning::Resumed(at) => retry(|| LongRead::resumable(client, Some(at))).await?,
             };
             let Some(read) = read else { return Ok(None) };
+            // After the timestamp: a replicator reports a part before it writes one (M10).
+            let role = retry(|| client.safe_points()).await?.role;
+            if read.timestamp() < role.consistent_from {
+                read.end().await;
+                let advice =
+                    "this standby may have a part of a transaction: wait until `raftyard ctl standby` says consistent";
+                return if matches!(beginning, Beginning::Resumed(_)) {
+                    Ok(None)
+                } else {
+                    Err(BackupError::Refused(advice.to_owned()))
+                };
+            }
             source.moment = Some((client, read));
         }
         if let Err(error) = source.check_range_deletes(range).await {

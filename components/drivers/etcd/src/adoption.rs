@@ -55,12 +55,28 @@ pub async fn step(context: &Context) -> Result<Option<i64>, txn::Error> {
 
 /// Makes copied keys those of this cluster. Their history begins now, so each older watch gets "compacted".
 pub async fn adopt_copy(txn: &Transaction, cluster: ClusterId) -> Result<(), txn::Error> {
-    txn.put(COMPACTED, records::encode_numbers([revision::of(txn.start().await?)]));
     for (key, _) in txn.scan(KeyRange::prefix(MEMBERS), MAX_MEMBERS).await? {
         txn.delete(key);
     }
+    begin_history(txn, cluster).await
+}
+
+/// The same in a standby, whose list of members is its own (M16). A cluster without the port's keys stays so.
+///
+/// # Errors
+/// Those of a read.
+pub async fn adopt_standby(txn: &Transaction, cluster: ClusterId) -> Result<(), txn::Error> {
+    if is_used(txn).await? { begin_history(txn, cluster).await } else { Ok(()) }
+}
+
+async fn begin_history(txn: &Transaction, cluster: ClusterId) -> Result<(), txn::Error> {
+    txn.put(COMPACTED, records::encode_numbers([revision::of(txn.start().await?)]));
     txn.put(OWNER, records::encode_numbers([cluster.0 as i64, 0]));
     Ok(())
+}
+
+async fn is_used(txn: &Transaction) -> Result<bool, txn::Error> {
+    Ok(txn.get(OWNER).await?.is_some() || !txn.scan(records::keys_and_leases(), 1).await?.is_empty())
 }
 
 /// Puts the front's URL into the list of members (E10).
@@ -97,7 +113,7 @@ pub fn is_adopted(record: &Bytes, cluster: ClusterId) -> bool {
 /// Those of a transaction. The call may be repeated.
 pub async fn reset(client: &Client) -> Result<bool, txn::Error> {
     let body = |txn: Transaction| async move {
-        let is_used = txn.get(OWNER).await?.is_some() || !txn.scan(records::keys_and_leases(), 1).await?.is_empty();
+        let is_used = is_used(&txn).await?;
         if is_used {
             txn.put(OWNER, []);
         }

@@ -40,9 +40,17 @@ pub async fn keep_history(context: &Context, lasting_failure: &Mutex<Option<Erro
 }
 
 async fn advance_history(context: &Context) -> Result<(), Error> {
+    let client = context.client();
+    if client.is_standby() {
+        // No watch of a client resumes here, and no Compact is copied.
+        return match client.timestamp().await {
+            Err(txn::Error::Standby) => Ok(client.advance_history(client.newest_timestamp()).await?),
+            outcome => Ok(outcome.map(drop)?),
+        };
+    }
     let compacted = records::compacted(context.present().await?.get(COMPACTED).await?);
     // A watch from the compacted revision needs the deletes of that revision.
-    Ok(context.client().advance_history(revision::timestamp(compacted.saturating_sub(1))).await?)
+    Ok(client.advance_history(revision::timestamp(compacted.saturating_sub(1))).await?)
 }
 
 fn procedure<'a>(_: &'a Leases, txn: &'a Transaction, argument: Bytes) -> Answering<'a> {

@@ -55,6 +55,8 @@ pub struct Config {
     pub history_period: Duration,
     /// The level that the cluster is known to have reached (C17).
     pub level: Arc<AtomicU32>,
+    /// Whether the front asks for the cluster's role, and serves nothing in a standby (M10).
+    pub checks_role: bool,
     /// The ranges of keys that the front reads for its watches.
     pub spans: SpanBounds,
 }
@@ -101,7 +103,7 @@ pub struct Context {
 
 impl Context {
     pub fn new(client: &Client, config: Config, metrics: EtcdMetrics, origin: oneshot::Receiver<i64>) -> Self {
-        let client = client.with_unique_commits();
+        let client = if config.checks_role { client.only_in_primary() } else { client.with_unique_commits() };
         let leases = Leases::new(&client, config.cluster, LEASES).with_credit().with_sweep(config.history_period);
         Self {
             config,
@@ -136,7 +138,9 @@ impl Context {
 
     /// Waits until the front may serve. Gives the revision at which the first front began.
     pub async fn ready(&self) -> Result<i64, Error> {
-        if let Some(origin) = self.origin() {
+        if self.client().is_standby() {
+            return Err(Error::Standby);
+        } else if let Some(origin) = self.origin() {
             return Ok(origin);
         }
         let origin = self.host().before(self.host().now() + TIMEOUT, self.origin.clone()).await;

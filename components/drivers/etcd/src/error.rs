@@ -53,6 +53,9 @@ pub enum Error {
     NoneElected,
     #[error("\"leader\" field must be provided")]
     LeaderMissing,
+    /// The code makes clients try their other endpoints.
+    #[error("raftyard: this cluster is a standby, and its etcd port serves no keys: use the primary cluster")]
+    Standby,
     /// About a user, a role or a login. The port has these texts.
     #[error("{text}")]
     Auth { grpc_code: i32, text: &'static str },
@@ -80,7 +83,7 @@ impl Error {
             Self::LeaseExists => 9,
             Self::Compacted | Self::FutureRevision | Self::LeaseTooLong => 11,
             Self::Unserved(_) => 12,
-            Self::NoLeader | Self::Timeout | Self::Stopped => 14,
+            Self::NoLeader | Self::Timeout | Self::Stopped | Self::Standby => 14,
             Self::Auth { grpc_code, .. } => *grpc_code,
         }
     }
@@ -90,7 +93,7 @@ impl Error {
         match self {
             Self::Compacted => EtcdFailure::Compacted,
             Self::NoSpace | Self::TooManyRequests => EtcdFailure::Bound,
-            Self::NoLeader | Self::Timeout | Self::Stopped => EtcdFailure::Unavailable,
+            Self::NoLeader | Self::Timeout | Self::Stopped | Self::Standby => EtcdFailure::Unavailable,
             _ => EtcdFailure::Refused,
         }
     }
@@ -105,6 +108,7 @@ impl From<txn::Error> for Error {
     fn from(error: txn::Error) -> Self {
         match error {
             txn::Error::LeaseEnded { .. } => Self::LeaseNotFound,
+            txn::Error::Standby => Self::Standby,
             txn::Error::Request(RequestError::DiskFull { .. }) => Self::NoSpace,
             txn::Error::Request(RequestError::Invalid { reason }) | txn::Error::Aborted { reason } => {
                 Self::Invalid(reason)

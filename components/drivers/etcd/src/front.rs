@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::channel::{mpsc, oneshot};
-use futures::future::{join, try_join};
+use futures::future::{join, try_join3};
 use futures::stream::BoxStream;
 use layer::unless;
 use observe::LeaseMetrics;
@@ -148,9 +148,16 @@ impl Front {
         &self.context.metrics
     }
 
+    /// Whether the cluster was a standby at the last question. The front then serves no keys (M10).
+    pub fn is_standby(&self) -> bool {
+        self.context.client().is_standby()
+    }
+
     /// A sentence about what is stuck, for the cluster's health.
     pub fn trouble(&self) -> Option<String> {
-        if !self.context.is_ready() {
+        if self.is_standby() {
+            return None;
+        } else if !self.context.is_ready() {
             return self.start.failure.lock().as_ref().map(|cause| format!("it does not serve yet: {cause}"));
         }
         let (delay, cause) = self.hub.delay();
@@ -299,11 +306,15 @@ impl Front {
         self.context.newest_header()
     }
 
-    /// Asks the cluster for its present revision. The same question brings start timestamps for the next writes (N7).
+    /// Asks the cluster for its role and its present revision. The same question brings start timestamps for the next
+    /// writes (N7).
     pub async fn sync(&self) -> Result<(), Error> {
-        self.context.ready().await?;
         let client = self.context.client();
-        try_join(client.timestamp(), client.prepare_commands()).await?;
+        if client.is_standby() {
+            client.renew_role().await?;
+        }
+        self.context.ready().await?;
+        try_join3(client.timestamp(), client.prepare_commands(), client.renew_role()).await?;
         Ok(())
     }
 }

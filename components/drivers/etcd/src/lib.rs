@@ -36,7 +36,7 @@ mod view;
 mod watch;
 mod write;
 
-pub use adoption::{delete_leased_keys, is_adopted, reset};
+pub use adoption::{adopt_standby, delete_leased_keys, is_adopted, reset};
 pub use compact::COMPACT;
 pub use context::{Config, SpanBounds};
 pub use election::Candidate;
@@ -46,6 +46,8 @@ pub use front::Front;
 pub use grants::{grant_of, permission_of};
 pub use keys::{MAX_REQUEST_BYTES, Writer, client_pair, stored_pair};
 pub use leases::revoke_all;
-pub use records::{LEASES, MAX_KEY_BYTES, OWNER, PREFIX, is_leased, stored_key, stored_range};
+pub use records::{
+    LEASES, MAX_KEY_BYTES, OWNER, PREFIX, copied_value, is_leased, is_of_cluster, stored_key, stored_range,
+};
 pub use view::Budget;
 pub use watch::{Memory, WatchJudge, WatchStream};

@@ -89,6 +89,17 @@ pub fn decode(Versioned { key, value, commit }: Versioned) -> KeyValue {
     KeyValue { key: key.slice(KEYS.len()..), create_revision, mod_revision, version, value, lease }
 }
 
+/// The value of a stored pair in another cluster, where it gets another commit timestamp (M14).
+pub fn copied_value(pair: Versioned) -> Bytes {
+    let needs_revision = pair.key.starts_with(KEYS) && decode_numbers::<3>(&pair.value).is_some();
+    if needs_revision { encode_with_revision(&decode(pair)).into() } else { pair.value }
+}
+
+/// Whether a stored key tells of its cluster, and not of the clients' data (M11).
+pub fn is_of_cluster(key: &[u8]) -> bool {
+    key == OWNER || key == COMPACTED || key.starts_with(MEMBERS)
+}
+
 /// Whether a stored pair is a client's key with a lease.
 pub fn is_leased(key: &[u8], value: &Bytes) -> bool {
     key.starts_with(KEYS) && seals::lease_in(value).is_some()

@@ -76,7 +76,7 @@ pub async fn leased(snapshot: &Snapshot, mut keys: Vec<Bytes>) -> Result<Vec<(By
     let records = snapshot.cluster.lease_records()?;
     keys.retain(|key| key.len() <= records.longest_key());
     let ownerships = snapshot.read_all(keys.iter().map(|key| records.ownership(key)).collect()).await?;
-    let judged = judge(snapshot, records, &Vec::from_iter(ownerships)).await?;
+    let judged = judge_ownerships(snapshot, records, &Vec::from_iter(ownerships)).await?;
     Ok(judged.into_iter().filter_map(|(key, lease)| Some((key, lease?))).collect())
 }
 
@@ -88,7 +88,7 @@ pub async fn without_freed(snapshot: &Snapshot, mut pairs: Pairs) -> Result<Pair
     let spaces = BTreeSet::from_iter(pairs.iter().filter_map(|(name, _)| own.space_of_ownership(name).map(copied)));
     for space in spaces {
         let records = Records::new(space);
-        let judged = judge(snapshot, &records, &pairs).await?;
+        let judged = judge_ownerships(snapshot, &records, &pairs).await?;
         let freed = judged.iter().filter(|(_, lease)| lease.is_none());
         let freed = BTreeSet::from_iter(freed.map(|(key, _)| records.ownership(key)));
         pairs.retain(|(name, _)| !freed.contains(name));
@@ -97,7 +97,8 @@ pub async fn without_freed(snapshot: &Snapshot, mut pairs: Pairs) -> Result<Pair
 }
 
 /// For each record `o/key` among some pairs: the key, and its lease if the record still holds.
-async fn judge(
+#[doc(hidden)]
+pub async fn judge_ownerships(
     snapshot: &Snapshot,
     records: &Records,
     pairs: &[(Bytes, Bytes)],

@@ -84,6 +84,11 @@ impl Client {
         Timestamp(self.cluster.newest.load(Ordering::Relaxed))
     }
 
+    pub(crate) fn changed(mut self, change: impl FnOnce(&mut ClusterSession)) -> Self {
+        change(&mut self.cluster);
+        self
+    }
+
     pub(crate) fn with_lease_records(&self, records: Arc<Records>) -> Self {
         Self { cluster: self.cluster.with_lease_records(records) }
     }
@@ -167,6 +172,14 @@ impl Client {
     /// When the oracle does not answer within the timeout.
     pub async fn birth(&self) -> Result<Timestamp, Error> {
         Ok(self.cluster.oracle().birth(self.cluster.deadline()).await?)
+    }
+
+    /// Divides a range by the regions as they are known.
+    ///
+    /// # Errors
+    /// When a region is not found within the timeout.
+    pub async fn parts(&self, range: KeyRange) -> Result<Vec<KeyRange>, Error> {
+        self.cluster.parts(range).await
     }
 
     /// A number that rises with each recovery of a part of a range (U4).

@@ -76,6 +76,14 @@ struct Work {
     crowds: Crowds,
 }
 
+/// The last answer about the role.
+#[derive(Default)]
+pub struct RoleLease {
+    /// The timestamps up to this one may be served.
+    pub until: AtomicU64,
+    pub is_standby: AtomicBool,
+}
+
 /// The regions and the oracle, with a caller's conditions.
 #[derive(Clone)]
 pub struct ClusterSession {
@@ -87,6 +95,10 @@ pub struct ClusterSession {
     pub has_unique_commits: bool,
     /// The owner of the advisory range lock that the session's writes name, or zero (A2).
     pub range_lock: u64,
+    /// The epoch that the prewrites of a replicator name, or zero (M8).
+    pub epoch: u64,
+    /// With it and with unique commits, the client gets no timestamp in a standby (M10).
+    pub role_lease: Option<Arc<RoleLease>>,
     /// Until this moment the client sends no commands.
     pub old_store_until: Arc<AtomicU64>,
     /// Until this moment the client begins with short pages, because a store has not bounded their bytes.
@@ -108,6 +120,8 @@ impl ClusterSession {
             is_background: false,
             has_unique_commits: false,
             range_lock: 0,
+            epoch: 0,
+            role_lease: None,
             old_store_until: Arc::default(),
             short_pages_until: Arc::default(),
             newest: Arc::default(),
@@ -207,6 +221,9 @@ impl ClusterSession {
             }
             let timestamp = self.oracle.fitting(1, Timestamp::ZERO, self.deadline()).await?;
             self.newest.fetch_max(timestamp.0, Ordering::Relaxed);
+            if let Some(lease) = &self.role_lease {
+                self.check_role(lease, timestamp).await?;
+            }
             Ok(timestamp)
         })
     }

@@ -82,6 +82,11 @@ impl Records {
         self.space_of(key).filter(|space| key[space.len()..].starts_with(b"o/"))
     }
 
+    /// Whether a pair is an entry of any space that names the writer of its key (X14).
+    pub fn names_writer(&self, key: &[u8], value: &[u8]) -> bool {
+        self.space_of(key).is_some_and(|space| key[space.len()..].starts_with(b"k/")) && Writer::decode(value).is_some()
+    }
+
     fn key(&self, parts: &[&[u8]]) -> Bytes {
         [&self.prefix[..], &parts.concat()].concat().into()
     }

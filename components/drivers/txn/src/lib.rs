@@ -42,6 +42,7 @@ mod ranges;
 mod readable;
 mod resolve_locks;
 mod resolver;
+mod role;
 mod scan;
 mod slow_lines;
 mod snapshot;
@@ -54,7 +55,7 @@ mod transaction;
 mod typed;
 pub mod watch;
 
-pub use claims::without_freed;
+pub use claims::{judge_ownerships, without_freed};
 pub use client::{Client, HeldLock};
 pub use consumer::Consumer;
 pub use database::{Database, DatabaseParts, LeaseRegistry, StaleSnapshot};

@@ -14,7 +14,7 @@ use layer::slow::{Phase, during};
 use layer::{Host, Pauses, Reply, Retry};
 use mvcc::Mvcc;
 use parking_lot::Mutex;
-use types::{Instant, RequestError, SafePoints, Timestamp, planted};
+use types::{ClusterRole, Instant, RequestError, RoleChange, SafePoints, Timestamp, planted};
 
 use crate::overtake::Overtake;
 
@@ -56,6 +56,12 @@ pub trait Oracle: Send + Sync + 'static {
     /// Sets the history point, or raises it (E15). An oracle may have none.
     fn advance_history(&self, _to: Timestamp) -> Reply<()> {
         Box::pin(std::future::ready(Ok(())))
+    }
+
+    /// Changes the cluster's role, and answers with the present one (M8). An oracle may have no roles.
+    fn change_role(&self, _change: RoleChange) -> Reply<ClusterRole> {
+        let reason = "this cluster cannot be a standby".to_owned();
+        Box::pin(std::future::ready(Err(RequestError::Invalid { reason })))
     }
 
     /// Sets or moves a barrier: for this time the txn safe point does not pass `at`. If it has passed `at`, it stays
@@ -303,6 +309,11 @@ impl SharedOracle {
     /// See [`Oracle::advance_history`].
     pub async fn advance_history(&self, to: Timestamp) -> Result<(), RequestError> {
         self.retry(self.host.now() + QUESTION_TIMEOUT, &|| self.oracle.advance_history(to)).await
+    }
+
+    /// See [`Oracle::change_role`].
+    pub async fn change_role(&self, change: RoleChange, deadline: Instant) -> Result<ClusterRole, RequestError> {
+        self.retry(deadline, &|| self.oracle.change_role(change)).await
     }
 
     /// See [`Oracle::barrier`].

@@ -21,7 +21,8 @@ const REQUESTS_PER_PAUSE: u64 = 64;
 /// Advances both safe points to `target`, or as far as the barriers allow. Returns the present safe points.
 pub async fn resolve_locks(cluster: &ClusterSession, target: Timestamp, pause: Duration) -> Result<SafePoints, Error> {
     let cluster = &cluster.in_background();
-    let advance = |txn, gc| cluster.oracle().advance(SafePoints { txn, gc, history: None }, cluster.deadline());
+    let advance =
+        |txn, gc| cluster.oracle().advance(SafePoints { txn, gc, ..SafePoints::default() }, cluster.deadline());
     let points = advance(target, Timestamp::ZERO).await?;
     // The answer counts, and not the target: a barrier may hold the point back, and a recovery may have moved it ahead.
     if points.txn <= points.gc {
@@ -31,15 +32,16 @@ pub async fn resolve_locks(cluster: &ClusterSession, target: Timestamp, pause: D
         if number > 0 {
             cluster.host().sleep(pause).await;
         }
-        let walks = Vec::from_iter(parts.iter().map(|part| resolve_in(cluster, part.clone(), points.txn, pause)));
+        let walk = |part: &KeyRange| resolve_all(cluster, OldLocks::new(cluster, part.clone(), points.txn), pause);
+        let walks = Vec::from_iter(parts.iter().map(walk));
         in_parallel(MAX_PARALLEL, walks.into_iter()).try_collect::<()>().await?;
     }
     // Only now may GC delete the records of primary keys: no old lock is left that needs them.
     Ok(advance(Timestamp::ZERO, points.txn).await?)
 }
 
-async fn resolve_in(cluster: &ClusterSession, range: KeyRange, at: Timestamp, pause: Duration) -> Result<(), Error> {
-    let mut old_locks = OldLocks::new(cluster, range, at);
+/// Ends the transactions of the locks, also the running ones.
+pub async fn resolve_all(cluster: &ClusterSession, mut old_locks: OldLocks<'_>, pause: Duration) -> Result<(), Error> {
     let mut requests = 0_u64;
     while let Some(locks) = old_locks.next(usize::MAX).await? {
         if let Some(live) = resolve_at(cluster, locks, Timestamp::ZERO, Timestamp::MAX).await?.first() {
@@ -57,22 +59,29 @@ async fn resolve_in(cluster: &ClusterSession, range: KeyRange, at: Timestamp, pa
 pub struct OldLocks<'a> {
     cluster: &'a ClusterSession,
     at: Timestamp,
+    epoch: Timestamp,
     rest: Option<KeyRange>,
     page: PageSize,
 }
 
 impl<'a> OldLocks<'a> {
     pub fn new(cluster: &'a ClusterSession, range: KeyRange, at: Timestamp) -> Self {
-        Self { cluster, at, rest: Some(range), page: PageSize::new(FIRST_PAGE_LOCKS) }
+        Self { cluster, at, epoch: Timestamp::ZERO, rest: Some(range), page: PageSize::new(FIRST_PAGE_LOCKS) }
+    }
+
+    /// Each leader first learns an epoch, and waits for the writers of earlier ones (M9).
+    pub fn under_epoch(self, epoch: Timestamp) -> Self {
+        Self { epoch, ..self }
     }
 
     /// The next page, which may be empty. `None` at the end of the range, or if no lock is wanted.
     pub async fn next(&mut self, wanted: usize) -> Result<Option<Vec<LockInfo>>, Error> {
         while let Some(range) = self.rest.clone().filter(|range| !range.is_empty() && wanted > 0) {
             let limit = self.page.at_most(wanted);
-            let max_version = self.at.get();
+            let (max_version, epoch) = (self.at.get(), self.epoch.get());
             let request = |part: KeyRange| ScanLockRequest {
                 max_version,
+                epoch,
                 start_key: part.start,
                 end_key: part.end,
                 limit: limit as u32,

@@ -10,7 +10,7 @@ use types::{SafePoints, Timestamp};
 use crate::pd::start;
 
 fn points(gc: u64, txn: u64) -> SafePoints {
-    SafePoints { gc: Timestamp(gc), txn: Timestamp(txn), history: None }
+    SafePoints { gc: Timestamp(gc), txn: Timestamp(txn), ..SafePoints::default() }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -12,7 +12,7 @@ use crate::contract::pause::Pause;
 use crate::contract::policy::PolicyRecord;
 use crate::contract::repair::RepairStatus;
 use crate::contract::request::Moment;
-use crate::contract::safe_point::{BIRTH, Barrier, is_log_backup};
+use crate::contract::safe_point::{BIRTH, Barrier, is_log_backup, is_standby};
 use crate::contract::store_info::{StoreHealth, StoreRecord, StoreView};
 use crate::contract::version::Version;
 use crate::leader::Leader;
@@ -349,6 +349,12 @@ impl<'a> View<'a> {
     /// The holds of log backups, also the expired ones (K17).
     pub fn log_backups(&self) -> impl Iterator<Item = (&'a Bytes, &'a Barrier)> + use<'a> {
         self.leader.meta.barriers.iter().filter(|(name, _)| is_log_backup(name))
+    }
+
+    /// The holds of the standbys of a primary, also the expired ones (M15).
+    pub fn standbys(&self) -> impl Iterator<Item = (&'a Bytes, &'a Barrier)> + use<'a> {
+        let is_primary = !self.safe_points().role.is_standby();
+        self.leader.meta.barriers.iter().filter(move |(name, _)| is_primary && is_standby(name))
     }
 
     /// The cluster's birth (W21), or zero.

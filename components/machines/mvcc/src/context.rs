@@ -7,11 +7,12 @@ use layer::{ReadError, Step, Turn};
 use observe::metrics::txn::Conflict;
 use proto::kvrpcpb::KeyError;
 use types::codec::DecodeError;
-use types::{Responder, Timestamp};
+use types::{Responder, Timestamp, planted};
 
 use crate::errors::abort;
 use crate::history;
 use crate::lock_view::LockView;
+use crate::role::STANDBY;
 use crate::state::Mvcc;
 use crate::tasks::{LayerTask, Outcome, Resolve};
 use crate::tenure::Memory;
@@ -93,9 +94,33 @@ impl<'a> Context<'a> {
     }
 
     /// Checks that a transaction may take a new lock. At or below the safe point, its rollback may be collected (T18).
-    pub(crate) fn check_new_lock(self, start_ts: Timestamp) -> Result<(), Stop> {
+    pub(crate) fn check_new_lock(self, start_ts: Timestamp, epoch: u64) -> Result<(), Stop> {
+        self.check_writer(epoch)?;
         let safe_point = self.mvcc.safe_points().txn;
         if start_ts <= safe_point { Err(self.too_old(start_ts, safe_point)) } else { Ok(()) }
+    }
+
+    /// Waits until the store knows this epoch, or a later one.
+    pub(crate) fn await_epoch(self, epoch: u64) -> Result<(), Stop> {
+        if self.mvcc.role().epoch() >= epoch { Ok(()) } else { Err(self.sync_again()) }
+    }
+
+    /// Checks that a request may write. Only a replicator names an epoch. Call it under the latches, after the sync.
+    #[inline]
+    pub(crate) fn check_writer(self, epoch: u64) -> Result<(), Stop> {
+        if self.mvcc.role().writer() == epoch { Ok(()) } else { self.check_other_writer(epoch) }
+    }
+
+    #[cold]
+    fn check_other_writer(self, epoch: u64) -> Result<(), Stop> {
+        if epoch == 0 {
+            return Err(abort(STANDBY).into());
+        }
+        self.await_epoch(epoch)?;
+        if self.mvcc.role().writer() == epoch || planted!("replicator-without-epoch") {
+            return Ok(());
+        }
+        Err(abort("another replicator or a change of the role has ended the epoch of this replicator").into())
     }
 
     /// Whether the advisory range lock of another owner forbids a new write of a latched plain key (A2).

@@ -81,6 +81,7 @@ impl Reapers {
         holders.sort_by_key(|holder| Reverse((holder.is_at_leader, holder.seniority(now), holder.reaper)));
         holders.truncate(SEATS);
         let response = SeatResponse {
+            epoch: 0,
             seat: holders.iter().position(|holder| holder.reaper == reaper).map_or(0, |at| at as u32 + 1),
             leases: holders.iter().map(|holder| holder.leases).max().unwrap_or(0),
         };

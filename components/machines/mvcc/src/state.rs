@@ -17,6 +17,7 @@ use crate::pending::Pending;
 use crate::procedures::{Procedures, Runner};
 use crate::range_deletes::RangeDeletes;
 use crate::renewals::Renewals;
+use crate::role::KnownRole;
 use crate::seals::Seals;
 use crate::tasks::{LayerTask, TaskQueue};
 
@@ -31,6 +32,7 @@ struct LayerState {
     gc_safe_point: AtomicU64,
     txn_safe_point: AtomicU64,
     history_point: AtomicU64,
+    role: KnownRole,
     oldest_used: AtomicU64,
     gap_room: Mutex<GapRoom>,
     queue: Mutex<mpsc::Sender<LayerTask>>,
@@ -61,6 +63,7 @@ impl Mvcc {
             gc_safe_point,
             txn_safe_point,
             history_point,
+            role: KnownRole::default(),
             oldest_used: u64::MAX.into(),
             gap_room: Mutex::default(),
             queue: Mutex::new(sender),
@@ -78,20 +81,27 @@ impl Mvcc {
         (Self(Arc::new(state)), queue)
     }
 
-    /// Takes safe points from the oracle. Older ones change nothing.
+    /// Takes safe points from the oracle, and the role. Older ones change nothing.
     pub fn learn(&self, safe_points: SafePoints) {
         // First: no GC pass may delete a version that a read of this store can still ask for (T18).
         let points = SafePoints { txn: safe_points.txn.max(safe_points.gc), ..safe_points };
         self.0.txn_safe_point.fetch_max(points.txn.0, Ordering::SeqCst);
         self.0.history_point.fetch_max(points.oldest_kept().0, Ordering::SeqCst);
         self.0.gc_safe_point.fetch_max(safe_points.gc.0, Ordering::SeqCst);
+        // Last: a promotion has ended the history, and no older transaction may write after it.
+        self.0.role.learn(&points);
     }
 
-    /// The newest safe points that the store knows.
+    /// The newest safe points that the store knows, without the role.
     pub fn safe_points(&self) -> SafePoints {
         let gc = Timestamp(self.0.gc_safe_point.load(Ordering::SeqCst));
         let history = Some(Timestamp(self.0.history_point.load(Ordering::SeqCst)));
-        SafePoints { gc, txn: Timestamp(self.0.txn_safe_point.load(Ordering::SeqCst)), history }
+        let txn = Timestamp(self.0.txn_safe_point.load(Ordering::SeqCst));
+        SafePoints { gc, txn, history, ..SafePoints::default() }
+    }
+
+    pub(crate) fn role(&self) -> &KnownRole {
+        &self.0.role
     }
 
     /// The oldest timestamp of the reads and heartbeats that were served since the last call. Background calls do not

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use types::{ClusterRole, Timestamp};
 
 /// The barrier of a hold has this name, with the hold's name behind it. The crate `txn` sets such barriers.
 pub const HOLD_BARRIER: &str = "raftyard-hold-";
@@ -75,6 +76,35 @@ pub struct GcState {
     /// The holds of log backups that have expired, or that a recovery has ended (K17).
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub stopped_log_backups: Vec<Barrier>,
+    /// The same for the standbys of a primary (M15).
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub stopped_standbys: Vec<Barrier>,
+    /// `None` in a primary.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub standby: Option<Standby>,
+}
+
+/// What the coordinator of a standby knows, also without a replicator (M15).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default)]
+pub struct Standby {
+    /// The time since the checkpoint; `None` without one.
+    pub lag_seconds: Option<u64>,
+    /// The time since the last report of a replicator, or since a command has made way for one.
+    pub silent_seconds: u64,
+    /// Whether the data have only whole transactions.
+    pub is_consistent: bool,
+}
+
+impl Standby {
+    /// `None` in a primary.
+    pub fn of(role: ClusterRole, present: Timestamp) -> Option<Self> {
+        role.is_standby().then(|| Self {
+            lag_seconds: (role.caught_up != Timestamp::ZERO).then(|| present.since(role.caught_up).as_secs()),
+            silent_seconds: present.since(role.heard.max(role.epoch)).as_secs(),
+            is_consistent: role.is_consistent(),
+        })
+    }
 }
 
 impl GcState {

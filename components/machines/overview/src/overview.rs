@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use crate::answers::{Draining, HexBytes, Label, Operator, Region, Store};
 use crate::balance::SchedulerNow;
-use crate::collection::SafePointsRow;
+use crate::collection::{SafePointsRow, Standby};
 use crate::condition::{Counts, RegionCondition};
 use crate::poll::Poll;
 use crate::problem::{Outage, Problem, find, notices};
@@ -38,6 +38,8 @@ pub struct Overview {
     pub safe_points: Option<SafePointsRow>,
     /// The oldest holds of watches and log backups.
     pub holds: Vec<HoldRow>,
+    /// `None` in a primary.
+    pub standby: Option<Standby>,
     /// The most severe first.
     pub problems: Vec<Problem>,
     pub outage: Option<Outage>,
@@ -162,6 +164,7 @@ impl Overview {
             kind: poll.kind.to_string(),
             safe_points: poll.safe_points(),
             holds: poll.holds.iter().take(MAX_HOLDS).cloned().collect(),
+            standby: poll.standby,
             outage: Outage::find(&problems, summary.counts(), region_count),
             problems,
             notices: notices(poll),

@@ -38,6 +38,8 @@ pub struct Poll {
     pub barriers: Vec<Barrier>,
     /// The holds among the barriers, the oldest first.
     pub holds: Vec<HoldRow>,
+    /// `None` in a primary.
+    pub standby: Option<crate::collection::Standby>,
     /// How regions are placed.
     pub settings: Settings,
     /// The schedulers and the rules.

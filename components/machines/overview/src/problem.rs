@@ -14,6 +14,7 @@ mod outage;
 mod regions;
 mod repairs;
 mod rights;
+mod standby;
 mod stores;
 #[cfg(test)]
 mod tests;
@@ -153,6 +154,8 @@ kinds! {
     EvictionStalled = "eviction-stalled",
     /// The schedulers have waited for reports for long.
     SchedulersWait = "schedulers-wait",
+    /// A standby is a minute behind, is not consistent, or has no primary.
+    StandbyBehind = "standby-behind",
     /// The hold of a log backup has not moved for long.
     BackupBehind = "backup-behind",
     /// A watch has waited for long for a lock, a region or the coordinator.
@@ -231,7 +234,7 @@ impl Kind {
             | Self::PolicyLate | Self::TtlMissing | Self::ClockDiffers | Self::TimestampsAhead | Self::LowOnSpace
             | Self::StoreSheds | Self::RuleUnmet | Self::SchedulersWait | Self::BackupBehind | Self::HoldForgotten
             | Self::SafePointStill | Self::BlobGarbageStays | Self::ExpiryBehind | Self::CertificateExpires
-            | Self::NotChecked | Self::ShareUsed | Self::QuotaFull | Self::QuotaNearlyFull => return None,
+            | Self::StandbyBehind | Self::NotChecked | Self::ShareUsed | Self::QuotaFull | Self::QuotaNearlyFull => return None,
         })
     }
 }
@@ -283,6 +286,7 @@ pub(crate) fn find(poll: &Poll, summary: &RegionSummary, unix_ms: u64) -> Vec<Pr
     problems.extend(growth::find(poll));
     problems.extend(timestamps::find(poll));
     problems.extend(watches::find(poll));
+    problems.extend(standby::find(poll));
     problems.extend(expiry::find(poll));
     problems.extend(rights::find(poll));
     for (what, cause) in &poll.unanswered {
@@ -303,8 +307,9 @@ pub(crate) fn find(poll: &Poll, summary: &RegionSummary, unix_ms: u64) -> Vec<Pr
 
 /// Sentences about states that are healthy, and must not be forgotten.
 pub(crate) fn notices(poll: &Poll) -> Vec<String> {
-    balance::notices(&poll.balance)
+    standby::notices(poll)
         .into_iter()
+        .chain(balance::notices(&poll.balance))
         .chain(damage::notices(poll))
         .chain(collection::notice(poll))
         .chain(timestamps::notice(poll))

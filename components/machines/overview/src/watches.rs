@@ -35,11 +35,16 @@ pub struct HoldRow {
     pub timestamp: u64,
     /// Of the timestamp.
     pub age_seconds: u64,
-    /// Until the hold expires. Zero for the expired hold of a log backup.
+    /// Until the hold expires. Zero for the expired hold of a log backup or a standby.
     pub left_seconds: u64,
 }
 
 impl HoldRow {
+    /// The id of the standby cluster for which a primary has this hold.
+    pub fn standby(&self) -> Option<&str> {
+        self.name.strip_prefix("standby/")
+    }
+
     /// The holds among the barriers, the oldest first. The time of day counts only under pd-server, which tells no
     /// timestamp.
     pub fn all(state: &GcState, unix_ms: u64) -> Vec<Self> {
@@ -53,7 +58,8 @@ impl HoldRow {
             })
         };
         let live = state.entries.iter().flatten().filter_map(hold).filter(|hold| hold.left_seconds > 0);
-        let mut holds: Vec<Self> = live.chain(state.stopped_log_backups.iter().filter_map(hold)).collect();
+        let stopped = state.stopped_log_backups.iter().chain(&state.stopped_standbys);
+        let mut holds: Vec<Self> = live.chain(stopped.filter_map(hold)).collect();
         holds.sort_by_key(|hold| hold.timestamp);
         holds
     }

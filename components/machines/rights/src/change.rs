@@ -77,6 +77,10 @@ pub enum Change {
     Import {
         saved: Box<Policy>,
     },
+    /// Replaces the users, roles and quotas of a standby by those of its primary (M14).
+    Copy {
+        saved: Box<Policy>,
+    },
     SetQuota {
         prefix: Key,
         bytes: u64,
@@ -197,6 +201,7 @@ impl Policy {
                 return Err(ChangeError::Invalid("the cluster has users or roles already: delete them first".into()));
             }
             Change::Restore { saved } | Change::Import { saved } => self.import(*saved, random)?,
+            Change::Copy { saved } => self.copy(*saved, random)?,
             Change::SetQuota { prefix, bytes } => self.set_quota(prefix, bytes)?,
             Change::RemoveQuota { prefix } => {
                 let missing = format!("{} has no quota: `raftyard ctl quota list` shows all", NamedPrefix(&prefix.0));
@@ -234,6 +239,19 @@ impl Policy {
         saved.users.into_iter().try_for_each(|(user, User { roles, password, confine, .. })| {
             self.apply(Change::AddUser { user, password, roles: roles.into_iter().collect(), confine }, random)
         })
+    }
+
+    /// The switch stays. So do the tokens of unchanged passwords, and the marks of the quotas.
+    fn copy(&mut self, mut saved: Policy, random: &mut dyn FnMut() -> Secret) -> Result<(), ChangeError> {
+        let (users, quotas) = (std::mem::take(&mut self.users), std::mem::take(&mut saved.quotas));
+        self.roles.clear();
+        self.import(saved, random)?;
+        for (name, user) in &mut self.users {
+            let unchanged = users.get(name).filter(|old| old.password == user.password);
+            user.token = unchanged.map_or(user.token, |old| old.token);
+        }
+        self.quotas.retain(|prefix, _| quotas.contains_key(prefix));
+        quotas.into_iter().try_for_each(|(prefix, quota)| self.set_quota(prefix, quota.bytes))
     }
 
     fn set_quota(&mut self, prefix: Key, bytes: u64) -> Result<(), ChangeError> {
@@ -335,6 +353,9 @@ impl fmt::Display for Change {
             Self::Restore { saved } => write!(f, "restore {} users and {} roles", saved.users.len(), saved.roles.len()),
             Self::Import { saved } => {
                 write!(f, "add what is missing of {} users and {} roles", saved.users.len(), saved.roles.len())
+            }
+            Self::Copy { saved } => {
+                write!(f, "take the primary's {} users and {} roles", saved.users.len(), saved.roles.len())
             }
             Self::RemoveQuota { prefix } => write!(f, "remove the quota of {}", NamedPrefix(&prefix.0)),
         }

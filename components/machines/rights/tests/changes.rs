@@ -73,7 +73,11 @@ impl Facts {
                 self.is_on = change != Change::Disable;
                 true
             }
-            Change::Restore { .. } | Change::Import { .. } | Change::SetQuota { .. } | Change::RemoveQuota { .. } => {
+            Change::Restore { .. }
+            | Change::Import { .. }
+            | Change::Copy { .. }
+            | Change::SetQuota { .. }
+            | Change::RemoveQuota { .. } => {
                 unreachable!("see `quotas`")
             }
         };

@@ -1,4 +1,4 @@
-//! Users and passwords of an etcd snapshot (M5, M6).
+//! Users and passwords of an etcd snapshot (M5, M6), and of a standby's primary (M14).
 
 use rights::{Change, Password, Policy, Right, Scope, Secret};
 use types::seed::Rng;
@@ -64,4 +64,29 @@ fn an_import_keeps_present_users_and_gives_no_right_by_a_name() {
         let outcome = server.change(Change::Import { saved: saved.clone() });
         assert_eq!(outcome.ok().map(|()| server.policy.users["u"].roles.len()), roles_of_user, "{present:?}");
     }
+}
+
+#[test]
+fn a_copy_replaces_users_and_quotas_and_keeps_the_switch_and_the_logins() {
+    let quota = |prefix: &str| Change::SetQuota { prefix: key(prefix), bytes: 1 << 30 };
+    let [mut primary, mut standby] = [(); 2].map(|()| Server::new(Some(LEASES)));
+    for (server, name) in [(&mut primary, "shop"), (&mut standby, "guest")] {
+        server.change(grant(name, Right::Read, Scope::All)).unwrap();
+        server.change(add_user(name, &[name])).unwrap();
+        server.change(quota(name)).unwrap();
+    }
+    standby.enable();
+    let before = standby.policy.clone();
+    let mut copy = |primary: &Server| {
+        standby.change(Change::Copy { saved: Box::new(primary.policy.clone().without_tokens()) }).unwrap();
+        standby.policy.clone()
+    };
+    let copied = copy(&primary);
+    assert!(copied.users.keys().eq(["admin", "shop"]) && copied.roles == primary.policy.roles);
+    assert_eq!((&copied.quotas, copied.enabled), (&primary.policy.quotas, true));
+    assert_eq!(copied.users["admin"].token, before.users["admin"].token);
+
+    let password = Some(Password::at_level(1, "new", Secret([7; 32])));
+    primary.change(Change::SetPassword { user: "admin".into(), password }).unwrap();
+    assert_ne!(copy(&primary).users["admin"].token, before.users["admin"].token);
 }

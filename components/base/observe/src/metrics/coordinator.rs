@@ -200,6 +200,9 @@ metric_set! {
         pub barrier_age: IntGauge = gauge("pd_gc_barrier_age_seconds", "Age of the oldest barrier; zero without one.");
         pub log_backup_age: IntGauge =
             gauge("pd_log_backup_age_seconds", "How far the slowest log backup is behind; zero without one.");
+        pub is_standby: IntGauge = gauge("pd_is_standby", "1 if the cluster is a standby, and takes no writes.");
+        pub standby_lag: IntGauge = gauge("pd_standby_lag_seconds",
+            "How far this standby is behind, or the slowest standby of this primary; zero without one.");
         pub ids: IntCounter = counter("pd_id_total", "Ids handed out.");
         pub regions: IntGauge = gauge("pd_regions", "Regions that the coordinator knows.");
         /// Those of them that have a quorum. The process sets it from the health of the cluster.

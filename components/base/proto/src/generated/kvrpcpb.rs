@@ -513,6 +513,9 @@ pub struct PrewriteRequest {
     /// Not TiKV's: the owner of the transaction's advisory range lock (A2).
     #[prost(uint64, tag = "1000")]
     pub range_lock: u64,
+    /// Not TiKV's: the epoch of a standby's replicator (M8).
+    #[prost(uint64, tag = "1001")]
+    pub epoch: u64,
 }
 /// Nested message and enum types in `PrewriteRequest`.
 pub mod prewrite_request {
@@ -845,6 +848,9 @@ pub struct ScanLockRequest {
     pub limit: u32,
     #[prost(bytes = "bytes", tag = "5")]
     pub end_key: ::prost::bytes::Bytes,
+    /// Not TiKV's: the leader first learns this epoch of the cluster, and waits for the writers of earlier ones (M9).
+    #[prost(uint64, tag = "1000")]
+    pub epoch: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ScanLockResponse {

@@ -999,6 +999,9 @@ pub struct GcState {
     /// Not PD's: the history point (E15).
     #[prost(uint64, optional, tag = "1001")]
     pub history: ::core::option::Option<u64>,
+    /// Not PD's: the role of a cluster that has ever been a standby (M8).
+    #[prost(message, optional, tag = "1002")]
+    pub role: ::core::option::Option<super::raftyard::coordinator::ClusterRole>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AdvanceTxnSafePointRequest {

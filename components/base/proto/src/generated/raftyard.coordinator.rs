@@ -58,6 +58,33 @@ pub struct AdvanceHistoryRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AdvanceHistoryResponse {}
+/// The timestamps of `types::ClusterRole`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterRole {
+    #[prost(uint64, tag = "1")]
+    pub since: u64,
+    #[prost(uint64, tag = "2")]
+    pub epoch: u64,
+    #[prost(uint64, tag = "3")]
+    pub heard: u64,
+    #[prost(uint64, tag = "4")]
+    pub caught_up: u64,
+    #[prost(uint64, tag = "5")]
+    pub consistent_from: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeRoleRequest {
+    #[prost(uint64, tag = "1")]
+    pub cluster_id: u64,
+    /// The epoch that the cluster must have.
+    #[prost(uint64, tag = "2")]
+    pub expected: u64,
+    #[prost(message, optional, tag = "3")]
+    pub role: ::core::option::Option<ClusterRole>,
+    /// Moves the oracle above this timestamp, and ends the history.
+    #[prost(uint64, optional, tag = "4")]
+    pub above: ::core::option::Option<u64>,
+}
 /// What a coordinator has given away lies within these. They only grow.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Bounds {
@@ -236,6 +263,13 @@ pub mod coordinator_client {
                 .unary("/raftyard.coordinator.Coordinator/AdvanceHistory", request)
                 .await
         }
+        /// A compare-and-swap of the cluster's role (M8). It answers with the role afterwards. Repeating it is harmless.
+        pub async fn change_role(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ChangeRoleRequest>,
+        ) -> crate::rpc::Answer<super::ClusterRole> {
+            self.0.unary("/raftyard.coordinator.Coordinator/ChangeRole", request).await
+        }
     }
 }
 #[cfg(feature = "services")]
@@ -270,6 +304,13 @@ pub mod coordinator_server {
         ) -> crate::rpc::Answer<super::AdvanceHistoryResponse> {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// A compare-and-swap of the cluster's role (M8). It answers with the role afterwards. Repeating it is harmless.
+        async fn change_role(
+            &self,
+            _: tonic::Request<super::ChangeRoleRequest>,
+        ) -> crate::rpc::Answer<super::ClusterRole> {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
     }
     crate::rpc::server!(
         CoordinatorServer, Coordinator, "raftyard.coordinator.Coordinator", route
@@ -293,6 +334,9 @@ pub mod coordinator_server {
             }
             "/raftyard.coordinator.Coordinator/AdvanceHistory" => {
                 call.unary(service, |service, request| service.advance_history(request))
+            }
+            "/raftyard.coordinator.Coordinator/ChangeRole" => {
+                call.unary(service, |service, request| service.change_role(request))
             }
             _ => call.unknown(),
         }

@@ -603,6 +603,9 @@ pub struct RenewalRequest {
     /// If the lease has no time left, this reaper asks for the turn to revoke it (X21). 0 asks for no turn.
     #[prost(uint64, tag = "3")]
     pub reaper: u64,
+    /// The cluster's epoch when that reaper began to count (M10).
+    #[prost(uint64, tag = "4")]
+    pub epoch: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RenewalResponse {
@@ -643,6 +646,9 @@ pub struct SeatResponse {
     /// The largest number of leases that a holder has named.
     #[prost(uint64, tag = "2")]
     pub leases: u64,
+    /// The cluster's epoch (M10). A standby gives no seat.
+    #[prost(uint64, tag = "3")]
+    pub epoch: u64,
 }
 #[cfg(feature = "services")]
 pub mod layers_client {

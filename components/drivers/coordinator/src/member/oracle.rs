@@ -57,7 +57,7 @@ impl Oracle for MemberOracle {
     fn safe_points(&self) -> Reply<SafePoints> {
         Box::pin(self.call(Request::SafePoints(remote::Nothing {})).map(|response| match response? {
             Response::SafePoints(remote::SafePoints { gc, txn, .. }) => {
-                Ok(SafePoints { gc: Timestamp(gc), txn: Timestamp(txn), history: None })
+                Ok(SafePoints { gc: Timestamp(gc), txn: Timestamp(txn), ..SafePoints::default() })
             }
             _ => Err(UNEXPECTED_RESPONSE),
         }))

@@ -96,6 +96,9 @@ pub enum Error {
         /// The cause, and the way out.
         reason: String,
     },
+    /// The cluster is a standby, which only its replicator may write.
+    #[error("this cluster is a standby, and takes no writes: use the primary cluster")]
+    Standby,
     /// A watch has failed, and `?` has brought its error here.
     #[error(transparent)]
     Watch(Box<WatchError>),
@@ -120,6 +123,7 @@ impl Error {
             Self::Undecodable { .. } => "RY-TXN-021",
             Self::CannotAdd { .. } => "RY-TXN-022",
             Self::Unreachable { .. } => "RY-TXN-023",
+            Self::Standby => "RY-TXN-024",
             Self::Request(error) => return error.code(),
             Self::Watch(error) => return error.code(),
         })
@@ -135,6 +139,7 @@ impl Error {
             | Self::Aborted { .. }
             | Self::LeaseEnded { .. }
             | Self::Undecodable { .. }
+            | Self::Standby
             | Self::CannotAdd { .. } => ErrorKind::Invalid,
             Self::Request(error) => error.kind(),
             Self::Watch(error) => error.kind(),
@@ -179,7 +184,7 @@ impl Error {
     pub(crate) fn is_final(&self) -> bool {
         match self {
             Self::Request(error) => !error.is_retryable(),
-            other => matches!(other, Self::LeaseEnded { .. }),
+            other => matches!(other, Self::LeaseEnded { .. } | Self::Standby),
         }
     }
 
@@ -222,6 +227,7 @@ impl Error {
             KeyError { commit_ts_expired: Some(pushed), .. } => Self::Conflict { key: pushed.key },
             KeyError { already_exist: Some(present), .. } => Self::AlreadyExists { key: present.key },
             KeyError { deadlock: Some(found), .. } => Self::Deadlock { key: found.lock_key, cycle: found.wait_chain },
+            KeyError { abort, .. } if abort == mvcc::STANDBY => Self::Standby,
             KeyError { abort, .. } if !abort.is_empty() => Self::aborted(abort),
             other => Self::aborted(format!("a store gave an unexpected answer: {other:?}")),
         }

@@ -20,7 +20,7 @@ use types::{Instant, RequestError, planted};
 use super::counts::{Counts, Due};
 use super::pace::Pace;
 use super::registry::{Leases, foreign, options};
-use super::seat::{ASKING_PERIOD, Seat};
+use super::seat::{ASKING_PERIOD, Counter, Seat};
 use crate::error::Error;
 use crate::lease_records::{Countdown, LeaseId, id_in};
 use crate::transaction::Transaction;
@@ -85,8 +85,8 @@ impl Leases {
     }
 
     /// Asks the leader for the renewals that a lease's record does not show, and for the turn.
-    async fn ask(self, due: Due, reaper: u64) -> Reaped {
-        let unwritten = match self.unwritten(due.id, due.ttl, Some(reaper)).await {
+    async fn ask(self, due: Due, reaper: Counter) -> Reaped {
+        let unwritten = match self.unwritten(due.id, due.ttl, reaper).await {
             Ok(unwritten) => unwritten,
             Err(error) => return Reaped::Failed { error, pause: Duration::ZERO },
         };
@@ -100,13 +100,13 @@ impl Leases {
     }
 
     /// Runs [`reap`](Self::reap), and keeps the turn meanwhile.
-    async fn reap_in_turn(self, due: Due, reaper: u64) -> Reaped {
+    async fn reap_in_turn(self, due: Due, reaper: Counter) -> Reaped {
         let renewals = async {
             loop {
                 self.client.host().sleep(ASKING_PERIOD).await;
                 // A checkpoint needs no turn. And the revoke goes on without it: X10 decides between two revokes.
                 if due.may_end {
-                    let _ = self.unwritten(due.id, due.ttl, Some(reaper)).await;
+                    let _ = self.unwritten(due.id, due.ttl, reaper).await;
                 }
             }
         };
@@ -208,11 +208,11 @@ impl Task {
         self.has_uncounted = false;
     }
 
-    /// Counts and revokes until the watch ends, or the seat is lost.
+    /// Counts and revokes until the watch ends, the seat is lost, or the cluster has a new epoch.
     async fn follow(&mut self) -> Result<(), WatchError> {
         let leases = self.leases.clone();
         let host = leases.client.host();
-        let reaper = self.seat.reaper;
+        let reaper = self.seat.counter();
         let range = leases.records.all_countdowns();
         let mut watch = leases.client.watch(leases.cluster, range, Start::Snapshot, WatchOptions::default()).await?;
         self.forget();
@@ -224,7 +224,7 @@ impl Task {
         loop {
             self.publish();
             let jobs = questions.len() + waiting.len() + writes.len();
-            let is_held = self.seat.is_held();
+            let is_held = self.seat.is_held() && self.seat.counter() == reaper;
             // The running jobs end first. A revoke that is dropped leaves locks, which stop the holders' watches.
             if !is_held && jobs == 0 {
                 return Ok(());

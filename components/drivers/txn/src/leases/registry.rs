@@ -11,6 +11,7 @@ use types::range::ReadableKey;
 use types::{ClusterId, KeyRange, Timestamp, planted, successor};
 
 use super::procedure::{Footprint, RENEW, RENEW_ON_CREDIT, decode, encode};
+use super::seat::Counter;
 use crate::claims::{Attachment, claims};
 use crate::client::Client;
 use crate::error::Error;
@@ -106,9 +107,10 @@ impl Leases {
 
     /// Asks the leader for the renewals that a lease's record does not show. A leader of release 0.3 knows none. A
     /// reaper names itself, and so asks for the turn.
-    pub(super) async fn unwritten(&self, id: LeaseId, ttl: Duration, reaper: Option<u64>) -> Result<Unwritten, Error> {
+    pub(super) async fn unwritten(&self, id: LeaseId, ttl: Duration, counter: Counter) -> Result<Unwritten, Error> {
         let key = self.records.countdown(id);
-        let request = RenewalRequest { key: key.clone(), ttl_ms: ttl.as_millis() as u64, reaper: reaper.unwrap_or(0) };
+        let Counter { reaper, epoch } = counter;
+        let request = RenewalRequest { key: key.clone(), ttl_ms: ttl.as_millis() as u64, reaper, epoch };
         let RenewalResponse { left_ms, known_ms, taken_ms } = match self.client.cluster().call(&key, request).await {
             Err(error) if error.is_unknown_request() => RenewalResponse::default(),
             result => result?,
@@ -140,7 +142,7 @@ impl Leases {
         let has_credit = countdown.left > countdown.ttl;
         // A checkpoint hides whether its renewal had a credit.
         if has_credit || self.has_credit && countdown.written != countdown.renewal {
-            let unwritten = self.unwritten(id, countdown.ttl, None).await?;
+            let unwritten = self.unwritten(id, countdown.ttl, Counter::default()).await?;
             if has_credit || !unwritten.left.is_zero() {
                 let heard = if unwritten.left.is_zero() { unwritten.unknown } else { unwritten.left };
                 left = heard.clamp(left.saturating_sub(mvcc::CREDIT), left);

@@ -17,11 +17,18 @@ pub const ASKING_PERIOD: Duration = Duration::from_secs(mvcc::REAPER_SILENCE.as_
 const TIMEOUT: Duration = Duration::from_secs(5);
 const LOCATE_TIMEOUT: Duration = Duration::from_millis(250);
 
+/// A reaper, with the cluster's epoch at the beginning of its count (M10). The default is no reaper.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub struct Counter {
+    pub reaper: u64,
+    pub epoch: u64,
+}
+
 /// What one reaper knows of its seat.
 pub struct Seat {
     leases: Leases,
     /// Names the reaper at the leaders. It is never zero, and new at each start.
-    pub reaper: u64,
+    reaper: u64,
     state: Mutex<State>,
 }
 
@@ -33,6 +40,8 @@ struct State {
     /// The number of leases in the leader's last answer.
     leases: usize,
     is_stuck: bool,
+    /// The highest epoch that a leader has named.
+    epoch: u64,
 }
 
 impl Seat {
@@ -44,6 +53,11 @@ impl Seat {
     /// From 1 on, or zero without a seat.
     pub fn number(&self) -> u32 {
         self.state.lock().number
+    }
+
+    /// Names a count that begins now.
+    pub fn counter(&self) -> Counter {
+        Counter { reaper: self.reaper, epoch: self.state.lock().epoch }
     }
 
     pub fn is_held(&self) -> bool {
@@ -83,14 +97,15 @@ impl Seat {
             counted_ms: held_since.map_or(0, |since| host.now().since(since).as_millis() as u64),
             leases: records.counted.load(Ordering::Relaxed) as u64,
         };
-        let unanswered = SeatResponse { seat: if is_at_leader { 1 } else { 2 }, leases: request.leases };
+        let unanswered = SeatResponse { seat: if is_at_leader { 1 } else { 2 }, leases: request.leases, epoch: 0 };
         // These questions are no traffic, so quiet regions still merge (T6).
         let cluster = client.cluster().in_background().with_timeout(TIMEOUT);
         let answer = if is_stuck { None } else { cluster.call(&key, request).await.ok() };
-        let SeatResponse { seat, leases } = answer.unwrap_or(unanswered);
+        let SeatResponse { seat, leases, epoch } = answer.unwrap_or(unanswered);
         planted!("unseated-grants-unbounded", leases = 0);
         let mut state = self.state.lock();
         state.number = seat;
+        state.epoch = state.epoch.max(epoch);
         state.held_since = (seat > 0).then(|| held_since.unwrap_or(host.now()));
         state.leases = leases as usize;
     }

@@ -111,7 +111,7 @@ impl World {
 
     /// Moves both safe points, at the oracle and at the store.
     fn end_history(&mut self, at: Timestamp) {
-        let points = SafePoints { gc: at, txn: at, history: None };
+        let points = SafePoints { gc: at, txn: at, ..SafePoints::default() };
         *self.shared.safe_points.lock() = points;
         self.mvcc.learn(points);
     }

@@ -110,6 +110,7 @@ impl Prewrite<'_> {
             use_async_commit,
             try_one_pc,
             range_lock: self.owner.cluster.range_lock,
+            epoch: self.owner.cluster.epoch,
             ..Default::default()
         };
         if use_async_commit && self.keys[part.clone()].contains(primary) {

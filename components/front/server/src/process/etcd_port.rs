@@ -120,6 +120,7 @@ impl EtcdPort {
             history_period: txn::GcConfig { life_time: config.gc.life_time(), ..Default::default() }.look_period(),
             ring_bytes: config.etcd_ring_bytes() as usize,
             level,
+            checks_role: true,
             spans: etcd::SpanBounds::default(),
         };
         let metrics = (EtcdMetrics::new(registry, ident.store), LeaseMetrics::new(registry, ident.store));
@@ -150,7 +151,7 @@ impl EtcdPort {
             shortcut: Some(shortcut),
             admission: Some(judge.admission(rights::Port::Etcd, Bounds::clients().connections)),
         };
-        let connections = port.into_stream().take_until(member.dismissal(false)).boxed();
+        let connections = port.into_stream().take_until(member.stopped()).boxed();
         let serving = services::port::serve(settings, routes, connections);
         let (ended, running) = watch::channel(());
         let logger = logger.clone();

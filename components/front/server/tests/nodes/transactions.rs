@@ -122,10 +122,10 @@ fn stores_advance_the_safe_points_as_far_as_barriers_allow() {
         let walked = async || pd.safe_points().await.unwrap().gc >= held;
         eventually_within(Duration::from_secs(60), "a resolve-locks pass", walked).await;
         let present = client.timestamp().await.unwrap();
-        let to_present = SafePoints { gc: Timestamp::ZERO, txn: present, history: None };
+        let to_present = SafePoints { gc: Timestamp::ZERO, txn: present, ..SafePoints::default() };
         assert_eq!(
             pd.advance_safe_points(to_present).await.unwrap(),
-            SafePoints { gc: held, txn: held, history: None }
+            SafePoints { gc: held, txn: held, ..SafePoints::default() }
         );
 
         // A late barrier holds the point where it is.

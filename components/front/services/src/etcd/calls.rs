@@ -14,7 +14,7 @@ use futures::future::{BoxFuture, FutureExt, ready, select};
 use futures::stream::{self, BoxStream, StreamExt};
 use layer::slow::{Phase, during};
 use observe::Label;
-use observe::metrics::etcd::EtcdFailure;
+use observe::metrics::etcd::{EtcdCall, EtcdFailure};
 use parking_lot::Mutex;
 use prost::Message;
 use proto::etcdserverpb::{self as pb};
@@ -236,6 +236,8 @@ impl Service {
             Entry::Never(busy) => (verdict.and(Err(Error::of_bound(busy))), None),
         };
         let answer = match verdict.map(|leases| (leases, self.bounds.admission.admit(message.len()))) {
+            // etcdctl takes a denied read for good health.
+            Err(_) if self.member.front.is_standby() && matches!(C::LABEL, EtcdCall::Range) => Err(Error::Standby),
             Err(refusal) => Err(refusal),
             _ if requires_leader && self.member.is_cut_off() => Err(Error::NoLeader),
             Ok((leases, Ok(_ticket))) => loop {

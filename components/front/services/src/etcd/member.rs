@@ -44,9 +44,10 @@ pub struct Member {
     refused_at: Mutex<Option<Instant>>,
 }
 
-#[derive(Default)]
+#[derive(Clone, Copy, Default, PartialEq)]
 struct State {
     is_cut_off: bool,
+    is_standby: bool,
     is_stopping: bool,
 }
 
@@ -63,8 +64,13 @@ impl Member {
 
     async fn probe(&self) {
         loop {
-            let is_cut_off = timeout(PROBE_TIMEOUT, self.front.sync()).await != Ok(Ok(()));
-            self.state.send_if_modified(|state| std::mem::replace(&mut state.is_cut_off, is_cut_off) != is_cut_off);
+            let is_cut_off =
+                !matches!(timeout(PROBE_TIMEOUT, self.front.sync()).await, Ok(Ok(()) | Err(Error::Standby)));
+            let is_standby = self.front.is_standby();
+            self.state.send_if_modified(|state| {
+                let before = std::mem::replace(state, State { is_cut_off, is_standby, ..*state });
+                before != *state
+            });
             sleep(PROBE_PAUSE).await;
         }
     }
@@ -92,11 +98,20 @@ impl Member {
     pub fn dismissal(&self, requires_leader: bool) -> impl Future<Output = Error> + use<> {
         let mut state = self.state.subscribe();
         async move {
-            match state.wait_for(|state| state.is_stopping || state.is_cut_off && requires_leader).await {
-                Ok(state) if !state.is_stopping => Error::NoLeader,
+            let dismisses =
+                |state: &State| state.is_stopping || state.is_standby || state.is_cut_off && requires_leader;
+            match state.wait_for(dismisses).await.as_deref() {
+                Ok(State { is_stopping: false, is_standby: true, .. }) => Error::Standby,
+                Ok(State { is_stopping: false, .. }) => Error::NoLeader,
                 _ => Error::Stopped,
             }
         }
+    }
+
+    /// Completes when the server stops.
+    pub fn stopped(&self) -> impl Future<Output = ()> + use<> {
+        let mut state = self.state.subscribe();
+        async move { drop(state.wait_for(|state| state.is_stopping).await) }
     }
 
     /// Whether the cluster answers a question before the server counts as cut off.
@@ -127,6 +142,7 @@ impl Member {
     /// Each server that reaches the cluster names itself as the leader, because none passes requests on to another.
     pub(super) async fn status(&self) -> pb::StatusResponse {
         let has_leader = self.reaches(self.front.sync()).await;
+        let cause = if self.front.is_standby() { Error::Standby } else { Error::NoLeader };
         let header = self.front.header().unwrap_or_default();
         let alarm = self.lacks_space().then(|| format!("memberID:{} alarm:NOSPACE ", header.member_id));
         pb::StatusResponse {
@@ -138,7 +154,7 @@ impl Member {
             raft_term: header.raft_term,
             db_size: self.used_bytes.get(),
             db_size_in_use: self.used_bytes.get(),
-            errors: (!has_leader).then(|| Error::NoLeader.to_string()).into_iter().chain(alarm).collect(),
+            errors: (!has_leader).then(|| cause.to_string()).into_iter().chain(alarm).collect(),
         }
     }
 

@@ -35,7 +35,8 @@ pub(super) fn refusal(rules: &Rules, request: &Request) -> Option<Result<Answer,
         mutations.iter().filter(|it| matches!(it.op(), Op::Put | Op::Insert)).find_map(|put| judge(&put.key, start_ts))
     };
     match request {
-        Request::Prewrite(prewrite) => {
+        // The primary has judged the writes of a replicator (M14).
+        Request::Prewrite(prewrite) if prewrite.epoch == 0 => {
             // An earlier copy may have passed while the mark was on its way, and may have committed its transaction.
             let is_repeat = prewrite.context.as_ref().is_some_and(|context| context.is_retry_request);
             let start_ts = prewrite.start_version.saturating_sub(if is_repeat { SPREAD.get() } else { 0 });

@@ -1,17 +1,18 @@
-//! Our own calls of stores: for their birth (D14), the kind of their cluster (T21), and the history point (E15).
+//! Our own calls of stores: for their birth (D14), the kind of their cluster (T21), the history point (E15),
+//! and the role (M8).
 
 use metadata::{Change, LayoutAnswer};
 use observe::metrics::coordinator::CoordinatorRequest;
 use proto::coordinator::coordinator_server::Coordinator;
 use proto::coordinator::{
-    AdvanceHistoryRequest, AdvanceHistoryResponse, ConfirmBootstrapRequest, ConfirmBootstrapResponse,
-    DecideKindRequest, DecideKindResponse, GetLayoutRequest, GetLayoutResponse,
+    AdvanceHistoryRequest, AdvanceHistoryResponse, ChangeRoleRequest, ClusterRole, ConfirmBootstrapRequest,
+    ConfirmBootstrapResponse, DecideKindRequest, DecideKindResponse, GetLayoutRequest, GetLayoutResponse,
 };
 use proto::metapb;
 use rights::Need;
 use slog::info;
 use tonic::{Request, Response, Status};
-use types::{ClusterKind, InstanceId, StoreId, Timestamp};
+use types::{ClusterKind, InstanceId, RoleChange, StoreId, Timestamp};
 
 use super::bridge::Bridge;
 use super::call::check_cluster_id;
@@ -70,6 +71,17 @@ impl LayoutService {
         self.0.ask(|reply| Change::AdvanceHistory { target, reply }).await.map_err(|error| status(&error))?;
         Ok(AdvanceHistoryResponse {})
     }
+
+    async fn change(&self, request: ChangeRoleRequest) -> Result<ClusterRole, Status> {
+        self.check_cluster(request.cluster_id).await?;
+        let role = request.role.ok_or_else(|| Status::invalid_argument("the change has no role"))?.into();
+        let change = RoleChange { expected: Timestamp(request.expected), role, above: request.above.map(Timestamp) };
+        let after = self.0.ask(|reply| Change::ChangeRole { change, reply }).await.map_err(|error| status(&error))?;
+        if after == role && role.epoch != change.expected {
+            info!(self.0.logger(), "the cluster has a new epoch"; "epoch" => %role.epoch, "is_standby" => role.is_standby());
+        }
+        Ok(after.into())
+    }
 }
 
 #[tonic::async_trait]
@@ -94,6 +106,11 @@ impl Coordinator for LayoutService {
     ) -> Result<Response<AdvanceHistoryResponse>, Status> {
         let measure = self.0.measure(CoordinatorRequest::Other);
         self.advance(request.into_inner()).await.inspect_err(|_| measure.failed()).map(Response::new)
+    }
+
+    async fn change_role(&self, request: Request<ChangeRoleRequest>) -> Result<Response<ClusterRole>, Status> {
+        let measure = self.0.measure(CoordinatorRequest::Other);
+        self.change(request.into_inner()).await.inspect_err(|_| measure.failed()).map(Response::new)
     }
 
     async fn confirm_bootstrap(

@@ -10,7 +10,7 @@ use coordinator::api::convert::{self, detached};
 use metadata::contract::safe_point::COLLECTOR;
 use metadata::{Barrier, Change, View};
 use proto::pdpb::*;
-use types::{ClusterKind, Timestamp};
+use types::{ClusterKind, ClusterRole, Timestamp};
 
 use super::bridge::Bridge;
 use super::refusal::Refusal;
@@ -69,6 +69,7 @@ pub(super) async fn state(bridge: Bridge, request: GetGcStateRequest) -> Result<
         gc_barriers: barriers.into_iter().filter_map(barrier).collect(),
         birth: birth.get(),
         history: points.history.map(Timestamp::get),
+        role: (points.role != ClusterRole::default()).then(|| points.role.into()),
     };
     Ok(GetGcStateResponse { gc_state: Some(gc_state), ..Default::default() })
 }

@@ -185,6 +185,7 @@ impl Poller {
                 if poll.kind == ClusterKind::TXN {
                     let gc = or_default(gc, "its safe points", &mut poll);
                     poll.holds = HoldRow::all(&gc, SystemWallClock.unix_ms());
+                    poll.standby = gc.standby;
                     poll.barriers = gc.barriers();
                 }
             }

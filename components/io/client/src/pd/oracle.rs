@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use layer::Reply;
 use txn::Oracle;
-use types::{SafePoints, Timestamp};
+use types::{ClusterRole, RoleChange, SafePoints, Timestamp};
 
 use crate::pd::client::PdClient;
 
@@ -33,6 +33,11 @@ impl Oracle for PdClient {
     fn advance_history(&self, to: Timestamp) -> Reply<()> {
         let pd = self.clone();
         Box::pin(async move { Ok(Self::advance_history(&pd, to).await?) })
+    }
+
+    fn change_role(&self, change: RoleChange) -> Reply<ClusterRole> {
+        let pd = self.clone();
+        Box::pin(async move { Ok(Self::change_role(&pd, change).await?) })
     }
 
     fn barrier(&self, name: Bytes, at: Timestamp, ttl: Duration) -> Reply<()> {

@@ -8,10 +8,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use proto::coordinator::AdvanceHistoryRequest;
 use proto::coordinator::coordinator_client::CoordinatorClient;
+use proto::coordinator::{AdvanceHistoryRequest, ChangeRoleRequest};
 use proto::pdpb;
-use types::{SafePoints, Timestamp};
+use types::{ClusterRole, RoleChange, SafePoints, Timestamp};
 
 use crate::pd::answer::call;
 use crate::pd::client::PdClient;
@@ -31,7 +31,7 @@ impl PdClient {
         }
         let answer = call!(self, "GetGCSafePoint", get_gc_safe_point, pdpb::GetGcSafePointRequest::default()).await?;
         let gc = Timestamp(answer.safe_point);
-        Ok(SafePoints { gc, txn: gc, history: None })
+        Ok(SafePoints { gc, txn: gc, ..SafePoints::default() })
     }
 
     /// The cluster's birth (W21), or zero.
@@ -68,6 +68,14 @@ impl PdClient {
         }
     }
 
+    /// A compare-and-swap of the cluster's role (M8). Gives the role afterwards.
+    pub async fn change_role(&self, RoleChange { expected, role, above }: RoleChange) -> Result<ClusterRole, PdError> {
+        let (role, above) = (Some(role.into()), above.map(Timestamp::get));
+        let request = ChangeRoleRequest { cluster_id: self.caller.cluster_id(), expected: expected.get(), role, above };
+        let send = |channel, _| async move { CoordinatorClient::new(channel).change_role(request).await };
+        Ok(self.caller.call("ChangeRole", send).await?.into())
+    }
+
     /// Keeps the txn safe point from passing `at`, for the time `ttl`. A barrier behind that point holds the point
     /// where it is. A time of zero removes the barrier.
     pub async fn set_barrier(&self, name: &Bytes, at: Timestamp, ttl: Duration) -> Result<(), PdError> {
@@ -100,7 +108,8 @@ impl PdClient {
         let answer = call!(self, CALL, get_gc_state, request).await?;
         let state = answer.gc_state.ok_or_else(|| PdError::Answer { call: CALL, problem: "it has no state".into() })?;
         let gc = Timestamp(state.gc_safe_point);
-        Ok(SafePoints { gc, txn: gc.max(Timestamp(state.txn_safe_point)), history: state.history.map(Timestamp) })
+        let (history, role) = (state.history.map(Timestamp), state.role.unwrap_or_default().into());
+        Ok(SafePoints { gc, txn: gc.max(Timestamp(state.txn_safe_point)), history, role })
     }
 
     async fn set_gc_barrier(&self, name: &Bytes, at: Timestamp, ttl_seconds: i64) -> Result<(), PdError> {

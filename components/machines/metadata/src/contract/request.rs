@@ -8,8 +8,8 @@ use proto::coordinator::Repair;
 use proto::pdpb::StoreStats;
 use types::request::Unanswered;
 use types::{
-    Bounds, ClusterKind, InstanceId, Instant, NewRegionIds, RegionDescriptor, RegionId, Responder, SafePoints, StoreId,
-    StoreState, Timestamp,
+    Bounds, ClusterKind, ClusterRole, InstanceId, Instant, NewRegionIds, RegionDescriptor, RegionId, Responder,
+    RoleChange, SafePoints, StoreId, StoreState, Timestamp,
 };
 
 use crate::contract::error::CoordinatorError;
@@ -318,6 +318,13 @@ pub enum Change {
         /// Told when that is durable.
         reply: Reply<()>,
     },
+    /// A compare-and-swap of the cluster's role (M8).
+    ChangeRole {
+        /// The change.
+        change: RoleChange,
+        /// Told the role afterwards, also if the change had no effect.
+        reply: Reply<ClusterRole>,
+    },
     /// The next of two steps that raise the cluster to this program's level, for good (C17). All stores must be
     /// connected and know the level. For the second step they must have it on their disks.
     FinishUpgrade {
@@ -458,6 +465,7 @@ impl Change {
             | Self::ConfirmBootstrap { reply, .. } => reply.answer(Err(error)),
             Self::RemoveStore { reply, .. } | Self::BuryStore { reply, .. } => reply.answer(Err(error)),
             Self::SetPolicy { reply, .. } => reply.answer(Err(error)),
+            Self::ChangeRole { reply, .. } => reply.answer(Err(error)),
             Self::AskSplit { reply, .. } => reply.answer(Err(error)),
             Self::GetLayout { reply, .. } => reply.answer(Err(error)),
             Self::AdvanceGcSafePoint { reply, .. } => reply.answer(Err(error)),

@@ -27,9 +27,14 @@ pub fn is_log_backup(name: &[u8]) -> bool {
     name.starts_with(b"raftyard-hold-backup/") || name.starts_with(b"raftyard-hold-backup-once/")
 }
 
+/// Whether a barrier is the hold of a standby's replicator. It stays after its time too (M15).
+pub fn is_standby(name: &[u8]) -> bool {
+    name.starts_with(b"raftyard-hold-standby/")
+}
+
 /// Whether a barrier stays after its time.
 pub fn outlasts_its_time(name: &[u8]) -> bool {
-    name == BIRTH || is_log_backup(name)
+    name == BIRTH || is_log_backup(name) || is_standby(name)
 }
 
 /// A timestamp that the safe points do not pass, for some time.

@@ -120,6 +120,7 @@ impl MetaUpdate<'_> {
                 self.advance_history(at, target);
                 reply.hold(Ok(()))
             }
+            Change::ChangeRole { change, reply } => reply.hold(self.change_role(at, change)),
             Change::FinishUpgrade { reply } => reply.hold(self.finish_upgrade(at.now)),
             Change::SetPolicy { policy, reply } => reply.hold(Ok(self.set_policy(policy))),
             Change::Seal { reply } => reply.hold(self.seal(at.now)),

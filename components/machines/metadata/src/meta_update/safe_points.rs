@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use types::seed::Seed;
-use types::{ClusterKind, SafePoints, Timestamp, level};
+use types::{ClusterKind, ClusterRole, RoleChange, SafePoints, Timestamp, level, planted};
 
 use super::MetaUpdate;
+use crate::allocate::timestamp::believed;
 use crate::contract::error::CoordinatorError;
 use crate::contract::request::Moment;
 use crate::contract::safe_point::{
@@ -48,6 +49,36 @@ impl MetaUpdate<'_> {
             let history = points.history.unwrap_or(points.txn).max(target.min(self.oracle.present(at)));
             self.set_safe_points(at, SafePoints { history: Some(history), ..points });
         }
+    }
+
+    /// Gives the role afterwards (M8).
+    pub(super) fn change_role(&mut self, at: Moment, change: RoleChange) -> Result<ClusterRole, CoordinatorError> {
+        let refuse = |reason: &str| Err(CoordinatorError::Invalid { reason: reason.to_owned() });
+        if self.meta.cluster.kind != ClusterKind::TXN {
+            return refuse("only a transactional cluster can be a standby, or have one");
+        } else if self.meta.level.reached < level::STANDBY {
+            return refuse("an earlier release would write in a standby: run `raftyard ctl upgrade finish` first");
+        } else if change.role.epoch > self.oracle.present(at) {
+            return refuse("an epoch must be a timestamp of this cluster");
+        } else if change.above.is_some_and(|above| believed(above.physical_ms()) != above.physical_ms()) {
+            return refuse("the timestamps of the other cluster are centuries ahead");
+        }
+        let (present, mut role) = (self.meta.safe_points.role, change.role);
+        if present.takes(&change) {
+            // The last owner may have reported a part since the new one has read the role.
+            if role.epoch != present.epoch && role.is_standby() {
+                role.consistent_from = role.consistent_from.max(present.consistent_from);
+            }
+            if let Some(above) = change.above {
+                planted!("promotion-keeps-timestamps", above = Timestamp::ZERO);
+                self.oracle.pass(above);
+                if !planted!("promotion-keeps-history") {
+                    self.end_history(at);
+                }
+            }
+            self.set_safe_points(at, SafePoints { role, ..self.meta.safe_points });
+        }
+        Ok(self.meta.safe_points.role)
     }
 
     /// Moves the transaction safe point above all given timestamps, past all barriers (U12).

@@ -8,8 +8,8 @@ use placement::{LabelConstraint, LabelOp, Rule, Scheduler};
 use proto::coordinator::Damage;
 use types::codec::{DecodeError, Reader, Writer};
 use types::{
-    ClusterId, ClusterKind, InstanceId, KeyRange, RegionDescriptor, SafePoints, StoreId, StoreState, Term, Timestamp,
-    level,
+    ClusterId, ClusterKind, ClusterRole, InstanceId, KeyRange, RegionDescriptor, SafePoints, StoreId, StoreState, Term,
+    Timestamp, level,
 };
 
 use crate::contract::pause::Pause;
@@ -25,6 +25,8 @@ pub const COORDINATOR_FORMAT_VERSION: u8 = 1;
 const KIND_VERSION: u8 = 2;
 /// The version of safe points that have a history point (E15).
 const HISTORY_VERSION: u8 = 2;
+/// The version of safe points that have a role (M8).
+const ROLE_VERSION: u8 = 3;
 
 const CLUSTER_TAG: u8 = 0x01;
 const CLAIM_TAG: u8 = 0x02;
@@ -181,6 +183,7 @@ impl Record {
     fn version(&self) -> u8 {
         match self {
             Self::Cluster(cluster) if cluster.kind != ClusterKind::Raw => KIND_VERSION,
+            Self::SafePoints(points) if points.role != ClusterRole::default() => ROLE_VERSION,
             Self::SafePoints(points) if points.history.is_some() => HISTORY_VERSION,
             _ => COORDINATOR_FORMAT_VERSION,
         }
@@ -208,8 +211,11 @@ impl Record {
                 record.u64(stamp.system_version).u64(stamp.revision).bytes(bytes)
             }
             Self::Level(level) => record.u32(level.demanded).u32(level.reached),
-            Self::SafePoints(SafePoints { gc, txn, history }) => {
-                [gc, txn].into_iter().chain(history).fold(record, |record, point| record.u64(point.0))
+            Self::SafePoints(SafePoints { gc, txn, history, role }) => {
+                let role = role.to_numbers().into_iter().filter(|_| self.version() == ROLE_VERSION);
+                let has_history = (self.version() == ROLE_VERSION).then_some(u64::from(history.is_some()));
+                let numbers = [gc.0, txn.0].into_iter().chain(role).chain(has_history);
+                numbers.chain(history.map(Timestamp::get)).fold(record, Writer::u64)
             }
             Self::Setting(name, value) => record.bytes(name.as_bytes()).bytes(value.as_bytes()),
             Self::Barrier(name, barrier) => record.bytes(name).u64(barrier.at.0).u64(barrier.expires_unix_ms),
@@ -254,7 +260,7 @@ impl Record {
         })?;
         let newest = match tag {
             CLUSTER_TAG => KIND_VERSION,
-            SAFE_POINTS_TAG => HISTORY_VERSION,
+            SAFE_POINTS_TAG => ROLE_VERSION,
             _ => COORDINATOR_FORMAT_VERSION,
         };
         let (version, mut reader) = Reader::open(name, newest, value, crc32fast::hash)?;
@@ -314,11 +320,7 @@ fn read_fields(tag: u8, version: u8, reader: &mut Reader<'_>) -> Result<Record, 
             Record::Layout { members, regions }
         }
         LAYOUT_REGION_TAG => Record::LayoutRegion(reader.descriptor()?),
-        SAFE_POINTS_TAG => Record::SafePoints(SafePoints {
-            gc: Timestamp(reader.u64()?),
-            txn: Timestamp(reader.u64()?),
-            history: (version == HISTORY_VERSION).then(|| reader.u64().map(Timestamp)).transpose()?,
-        }),
+        SAFE_POINTS_TAG => Record::SafePoints(read_safe_points(version, reader)?),
         BARRIER_TAG => Record::Barrier(
             Bytes::copy_from_slice(reader.bytes()?),
             Barrier { at: Timestamp(reader.u64()?), expires_unix_ms: reader.u64()? },
@@ -340,6 +342,17 @@ fn read_fields(tag: u8, version: u8, reader: &mut Reader<'_>) -> Result<Record, 
         REBUILD_TAG => Record::Rebuild(read_rebuild(reader)?),
         other => return Err(reader.impossible("tag", other.into())),
     })
+}
+
+fn read_safe_points(version: u8, reader: &mut Reader<'_>) -> Result<SafePoints, DecodeError> {
+    let (gc, txn) = (Timestamp(reader.u64()?), Timestamp(reader.u64()?));
+    let (mut role, mut has_history) = ([0; 5], version == HISTORY_VERSION);
+    if version == ROLE_VERSION {
+        role.iter_mut().try_for_each(|number| reader.u64().map(|read| *number = read))?;
+        has_history = reader.u64()? != 0;
+    }
+    let history = has_history.then(|| reader.u64().map(Timestamp)).transpose()?;
+    Ok(SafePoints { gc, txn, history, role: ClusterRole::from_numbers(role) })
 }
 
 fn write_store(record: Writer, store: &StoreRecord) -> Writer {
@@ -519,7 +532,8 @@ mod tests {
     }
 
     fn level_samples() -> Vec<Record> {
-        let points = SafePoints { gc: Timestamp(2), txn: Timestamp(3), history: Some(Timestamp(1)) };
+        let points =
+            SafePoints { gc: Timestamp(2), txn: Timestamp(3), history: Some(Timestamp(1)), ..SafePoints::default() };
         vec![Record::Level(Level { demanded: 1, reached: 0 }), Record::SafePoints(points)]
     }
 
@@ -591,7 +605,7 @@ mod tests {
                 epoch: RegionEpoch::INITIAL,
                 peers: vec![Peer::voter(5.into(), 1.into())],
             }),
-            Record::SafePoints(SafePoints { gc: Timestamp(1), txn: Timestamp(2), history: None }),
+            Record::SafePoints(SafePoints { gc: Timestamp(1), txn: Timestamp(2), ..SafePoints::default() }),
             Record::Barrier(Bytes::from_static(b"backup"), Barrier { at: Timestamp(3), expires_unix_ms: 4 }),
             Record::Setting("replication.max-replicas".to_owned(), "5".to_owned()),
         ]

@@ -1,7 +1,7 @@
-//! The end of an upgrade (C17), and the history point that needs it (E15).
+//! The end of an upgrade (C17), and what needs it: the history point (E15), and the cluster's role (M8).
 
 use proto::pdpb::StoreStats;
-use types::{ClusterKind, StoreId, Timestamp, level};
+use types::{ClusterKind, ClusterRole, RoleChange, StoreId, Timestamp, level};
 
 use super::bench::{Bench, config_of, description};
 use crate::{Change, CoordinatorConfig, PolicyRecord, PolicyStamp, Request, StoreDescription};
@@ -67,6 +67,49 @@ fn the_history_never_goes_back_and_ends_with_a_recovery() {
     bench.ask(|reply| Change::BanStore { store: StoreId(2), reply }).unwrap();
     let points = bench.view().safe_points();
     assert_eq!(points.oldest_kept(), points.txn);
+}
+
+fn timestamp(bench: &mut Bench) -> Timestamp {
+    bench.ask(|reply| Request::Timestamps { count: 1, reply }).unwrap()
+}
+
+/// Makes the cluster a standby, or with `above` a primary.
+fn change_role(bench: &mut Bench, above: Option<Timestamp>) -> Result<ClusterRole, String> {
+    let (expected, epoch) = (bench.view().safe_points().role.epoch, timestamp(bench));
+    let role = ClusterRole { epoch, since: above.map_or(epoch, |_| Timestamp::ZERO), ..ClusterRole::default() };
+    let change = RoleChange { expected, role, above };
+    bench.ask(|reply| Change::ChangeRole { change, reply }).map_err(|error| error.to_string())
+}
+
+#[test]
+fn a_role_waits_for_its_level_and_a_promotion_passes_the_other_cluster() {
+    assert!(change_role(&mut cluster(level::STANDBY - 1), None).unwrap_err().contains("upgrade finish"));
+    for has_history in [false, true] {
+        let mut bench = cluster(level::STANDBY);
+        if has_history {
+            advance(&mut bench, 5, 10);
+        }
+        let role = change_role(&mut bench, None).unwrap();
+        let points = bench.view().safe_points();
+        bench.restart();
+        assert_eq!((bench.view().safe_points(), points.role, role.is_standby()), (points, role, true));
+
+        let torn = ClusterRole { heard: timestamp(&mut bench), consistent_from: Timestamp::MAX, ..role };
+        let change = RoleChange { expected: role.epoch, role: torn, above: None };
+        assert_eq!(bench.ask(|reply| Change::ChangeRole { change, reply }).unwrap(), torn);
+        let role = change_role(&mut bench, None).unwrap();
+        assert!(!role.is_consistent(), "only a report may say that a standby is consistent again");
+
+        bench.ask(|reply| Change::BanStore { store: StoreId(2), reply }).unwrap();
+        let after_loss = bench.view().safe_points().role;
+        assert!(after_loss.is_standby() && after_loss.epoch > role.epoch, "the replicator must learn of the loss");
+
+        let other = timestamp(&mut bench).plus(std::time::Duration::from_secs(3600));
+        assert!(change_role(&mut bench, Some(Timestamp::MAX)).unwrap_err().contains("centuries"));
+        assert!(!change_role(&mut bench, Some(other)).unwrap().is_standby());
+        bench.restart();
+        assert!(timestamp(&mut bench) > other && bench.view().safe_points().oldest_kept() >= other);
+    }
 }
 
 #[test]

@@ -22,7 +22,7 @@ pub(super) const NOTHING: Access = Access::Read { rows: Vec::new(), at: 0 };
 /// A search for rows that are latched afterwards.
 pub(super) const SEARCH: Access = Access::Scan { ranges: Vec::new(), at: 0 };
 
-/// A writer with this moment blocks no read of values. Only a range lock waits for it (A3).
+/// A writer with this moment blocks no read of values. Only a range lock and a new epoch wait for it (A3, M9).
 const RANGE_LOCKS_ONLY: u64 = u64::MAX;
 
 /// The moment at which a read waits for writers.
@@ -65,6 +65,9 @@ pub(super) fn declare(mvcc: &Mvcc, memory: &Memory, request: &Request, progress:
         Request::BatchGet(get) => Access::Read { rows, at: moment(get.version) },
         Request::Scan(scan) if planted!("count-passes-writers") && scan.skip > 0 => SEARCH,
         Request::Scan(scan) => Access::Scan { ranges: vec![scan_range(scan)], at: moment(scan.version) },
+        Request::ScanLock(scan) if progress.stage == Stage::Stands && scan.max_version > 0 => {
+            Access::Scan { ranges: vec![listed_range(scan)], at: RANGE_LOCKS_ONLY }
+        }
         Request::ScanLock(scan) => Access::Scan { ranges: vec![listed_range(scan)], at: moment(scan.max_version) },
         Request::Validate(validate) => Access::Scan { ranges: encode_ranges(&validate.ranges), at: validate.commit_ts },
         Request::Changes(changes) => Access::Scan { ranges: vec![changes_range(changes)], at: changes.at_ts },

@@ -23,6 +23,8 @@ pub(super) fn delete_range(context: Context<'_>, request: &DeleteRangeRequest) -
     if request.notify_only {
         return Ok(Step::Answer(DeleteRangeResponse::default()));
     }
+    context.await_sync()?;
+    context.check_writer(0)?;
     let range = key::encode_range(&request.start_key, &request.end_key);
     let mut batch = match few_keys(context.turn, &range) {
         Ok(Some(batch)) => batch,

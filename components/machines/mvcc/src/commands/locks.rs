@@ -14,6 +14,7 @@ use proto::kvrpcpb::{
 use types::{Growth, KeyRange, Timestamp};
 
 use super::progress::CommandProgress;
+use super::range_lock::Stage;
 use crate::changes::Changes;
 use crate::context::{Context, Evaluated, Stop};
 use crate::errors::{lock_bytes, lock_info};
@@ -60,6 +61,12 @@ pub(super) fn scan(
     request: &ScanLockRequest,
     progress: &mut CommandProgress,
 ) -> Evaluated<ScanLockResponse> {
+    if request.epoch != 0 && progress.stage != Stage::Stands {
+        // Before the look at the latches: each writer is then refused, or is waited for (M9).
+        context.await_epoch(request.epoch)?;
+        progress.stage = Stage::Stands;
+        return Ok(Step::Again);
+    }
     let rest = progress.rest.get_or_insert_with(|| key::encode_range(&request.start_key, &request.end_key));
     let limit = if request.limit == 0 { usize::MAX } else { request.limit as usize };
     let has_ended = list(context, rest, request.max_version, limit, &mut progress.locks)?;

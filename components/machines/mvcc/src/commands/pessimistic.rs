@@ -118,7 +118,7 @@ pub(super) fn lock(
         found.push(lock_key(context, request, mutation, row, held, &mut changes)?);
     }
     if !changes.is_empty() {
-        context.check_new_lock(start_ts)?;
+        context.check_new_lock(start_ts, 0)?;
     }
     if changes.is_full() {
         // The request goes on like its own repeat (T25).

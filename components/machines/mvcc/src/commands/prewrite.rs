@@ -100,7 +100,7 @@ pub(super) fn prewrite(
     let mut commit_ts = prewrite.start_ts.max(prewrite.for_update_ts).next().max(Timestamp(request.min_commit_ts));
     if !free.is_empty() || wanted == CommitMode::OnePhase && prewritten.is_empty() {
         // After the look for the own locks and commit, so that a repeat still succeeds (T18).
-        context.check_new_lock(prewrite.start_ts)?;
+        context.check_new_lock(prewrite.start_ts, request.epoch)?;
         if newest_version > context.memory.given() {
             // A blind write must commit above the newest version. The oracle may not have reached that timestamp yet
             // (T10).

@@ -22,7 +22,7 @@ pub(super) enum Stage {
     #[default]
     Arrived,
     HasWaited,
-    /// The request now waits for the writers that the lock has not refused.
+    /// The request now waits for the writers that its lock or its epoch has not refused.
     Stands,
 }
 

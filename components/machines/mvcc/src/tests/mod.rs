@@ -103,7 +103,7 @@ impl Region {
     }
 
     fn learn(&mut self, safe_point: u64) {
-        self.oracle.1 = SafePoints { gc: Timestamp(safe_point), txn: Timestamp(safe_point), history: None };
+        self.oracle.1 = SafePoints { gc: Timestamp(safe_point), txn: Timestamp(safe_point), ..SafePoints::default() };
         self.sandbox.layer().learn(self.oracle.1);
     }
 

@@ -1069,6 +1069,37 @@ fn a_watch_that_stands_still_for_long_is_a_problem() {
 }
 
 #[test]
+fn both_clusters_tell_the_lag_of_a_standby() {
+    let told = |poll: Poll| {
+        let found = lasting(&poll);
+        assert!(found.problems.iter().all(|problem| problem.kind == Kind::StandbyBehind), "{:?}", found.problems);
+        (found.problems.len(), found.problems.iter().map(|it| &it.text).chain(&found.notices).cloned().collect())
+    };
+    let at_standby = |lag_seconds, silent_seconds, is_consistent| {
+        let standby = Some(crate::collection::Standby { lag_seconds, silent_seconds, is_consistent });
+        told(Poll { standby, ..collecting(|_, _| {}) })
+    };
+    let at_primary = |age_seconds, left_seconds| {
+        let holds = vec![HoldRow { name: "standby/7".to_owned(), timestamp: 1, age_seconds, left_seconds }];
+        told(Poll { holds, ..collecting(|_, _| {}) })
+    };
+    let cases: [((usize, String), usize, &str); 9] = [
+        (at_standby(Some(60), 1, true), 0, "It is 60 seconds behind"),
+        (at_standby(Some(61), 1, true), 1, "If the replicator runs"),
+        (at_standby(Some(61), 61, true), 1, "No replicator has worked for 61 seconds"),
+        (at_standby(Some(1), 1, false), 1, "is not consistent"),
+        (at_standby(None, 1, false), 1, "full sync has not ended"),
+        (at_standby(None, 1, true), 1, "without a primary"),
+        (at_primary(60, 100), 0, "cluster 7, is 60 seconds behind"),
+        (at_primary(9000, 100), 1, "Old versions fill the disks"),
+        (at_primary(9000, 0), 1, "Its hold has ended"),
+    ];
+    for ((problems, text), expected, part) in cases {
+        assert!(problems == expected && text.contains(part), "{problems} problems, and no {part:?} in: {text}");
+    }
+}
+
+#[test]
 fn a_log_backup_stays_a_problem_after_the_end_of_its_hold() {
     let hold = Barrier {
         name: "raftyard-hold-backup/7f".to_owned(),

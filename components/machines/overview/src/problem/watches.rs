@@ -17,13 +17,18 @@ const RENEWAL_SECONDS: u64 = 150;
 const STALLED_SECONDS: u64 = 10;
 
 pub(super) fn find(poll: &Poll) -> Vec<Problem> {
-    let old_holds = poll.holds.iter().filter_map(|hold| of_hold(poll, hold)).take(NAMED);
+    let old_holds = holds(poll).filter_map(|hold| of_hold(poll, hold)).take(NAMED);
     old_holds.chain(stalled(poll)).collect()
+}
+
+/// The holds of a replicator have problems of their own.
+fn holds(poll: &Poll) -> impl Iterator<Item = &HoldRow> {
+    poll.holds.iter().filter(|hold| hold.standby().is_none() && hold.name != "standby-fallback")
 }
 
 /// A sentence about the holds that are no problem.
 pub(super) fn notice(poll: &Poll) -> Option<String> {
-    let mut healthy = poll.holds.iter().filter(|hold| of_hold(poll, hold).is_none());
+    let mut healthy = holds(poll).filter(|hold| of_hold(poll, hold).is_none());
     let HoldRow { name, age_seconds, .. } = healthy.next()?;
     let more = match healthy.count() {
         0 => String::new(),

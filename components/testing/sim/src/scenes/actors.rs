@@ -9,7 +9,7 @@ use mvcc::{Answer, Mvcc, Request};
 use parking_lot::Mutex;
 use routes::Seek;
 use txn::{Client, Error, Isolation, Oracle, Transaction, TxnOptions};
-use types::{KeyRange, Peer, RegionDescriptor, RequestError, SafePoints, StoreId, Timestamp};
+use types::{ClusterRole, KeyRange, Peer, RegionDescriptor, RequestError, RoleChange, SafePoints, StoreId, Timestamp};
 
 use super::stage::{MOMENT, Pending, Played, StagedCluster};
 use crate::check::txn::{End, Level, Op, Purpose, TxnEvent, value_of};
@@ -139,6 +139,10 @@ impl Oracle for Tap {
 
     fn advance(&self, to: SafePoints) -> Reply<SafePoints> {
         self.oracle.advance(to)
+    }
+
+    fn change_role(&self, change: RoleChange) -> Reply<ClusterRole> {
+        self.oracle.change_role(change)
     }
 
     fn barrier(&self, name: Bytes, at: Timestamp, ttl: Duration) -> Reply<()> {

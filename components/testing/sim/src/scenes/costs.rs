@@ -317,6 +317,7 @@ impl Caller {
             max_txn_operations: 8,
             max_watchers: 100,
             has_local_reads: false,
+            checks_role: false,
             // Never within a run: rare work cannot be subtracted.
             history_period: Duration::from_secs(86_400),
             ring_bytes: 1 << 20,

@@ -90,7 +90,10 @@ impl StagedCluster<'_> {
     pub(super) fn advance_at(&mut self, node: usize) -> Played {
         self.simulation.world.hosting.entrance = Some(node);
         let txn = Timestamp(self.timestamp()?);
-        self.run("an advance", self.parts.oracle.advance(SafePoints { txn, gc: Timestamp::ZERO, history: None }))?;
+        self.run(
+            "an advance",
+            self.parts.oracle.advance(SafePoints { txn, gc: Timestamp::ZERO, ..SafePoints::default() }),
+        )?;
         self.simulation.world.hosting.entrance = None;
         Ok(())
     }

@@ -52,6 +52,7 @@ struct Recorded {
     policy: PolicyRecord,
     level: u32,
     kind: ClusterKind,
+    is_standby: bool,
     /// With their addresses. A store that joins is here before it is in a membership list.
     stores: Vec<(StoreId, String)>,
 }
@@ -183,6 +184,9 @@ impl Changes {
         if recorded.level < level::QUOTAS && matches!(change, Change::SetQuota { .. }) {
             return Err(invalid("an earlier release would ignore quotas: run `raftyard ctl upgrade finish` first"));
         }
+        if !recorded.is_standby && matches!(change, Change::Copy { .. }) {
+            return Err(invalid("only a standby takes the users of another cluster"));
+        }
         let mut answers = Vec::new();
         // Before the first change of a system region, any store may have the newest copy (J6).
         if matches!(change, Change::Enable { .. }) || self.keeper.copy().stamp.system_version != version {
@@ -278,7 +282,8 @@ impl Policies for Changes {
 
 fn read(view: View<'_>) -> Result<Recorded, CoordinatorError> {
     let stores = view.stores(true).map(|store| (store.record.description.id, store.record.description.address.clone()));
-    Ok(Recorded { policy: view.policy(), level: view.level(), kind: view.kind(), stores: stores.collect() })
+    let is_standby = view.safe_points().role.is_standby();
+    Ok(Recorded { policy: view.policy(), level: view.level(), kind: view.kind(), is_standby, stores: stores.collect() })
 }
 
 /// Refuses to turn rights on while that would part the stores, shut out a client, or protect nothing (J8).

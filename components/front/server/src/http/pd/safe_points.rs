@@ -17,11 +17,14 @@ use super::{Answer, refuse};
 /// Barriers stand under PD's older name, the oldest first.
 pub(super) async fn show(State(bridge): State<Bridge>) -> Answer {
     let query = |view: View<'_>| {
-        let expired = view.log_backups().filter(|(_, hold)| hold.is_expired(view.present().physical_ms()));
-        let expired = Vec::from_iter(expired.map(|(name, hold)| (name.clone(), *hold)));
-        Ok((view.kind(), view.present(), view.safe_points(), barriers(&view), expired))
+        let expired = |holds: &mut dyn Iterator<Item = (&Bytes, &Barrier)>| {
+            let expired = holds.filter(|(_, hold)| hold.is_expired(view.present().physical_ms()));
+            Vec::from_iter(expired.map(|(name, hold)| (name.clone(), *hold)))
+        };
+        let stopped = [expired(&mut view.log_backups()), expired(&mut view.standbys())];
+        Ok((view.kind(), view.present(), view.safe_points(), barriers(&view), stopped))
     };
-    let (kind, present, points, mut barriers, expired) = bridge.query(query).await?;
+    let (kind, present, points, mut barriers, [log_backups, standbys]) = bridge.query(query).await?;
     barriers.sort_by_key(|(_, barrier)| barrier.at);
     let shown = |(name, barrier): &(Bytes, Barrier)| {
         let expired_at = match barrier.expires_unix_ms {
@@ -42,7 +45,9 @@ pub(super) async fn show(State(bridge): State<Bridge>) -> Answer {
         history_point: points.history.map(|_| points.oldest_kept().get()),
         min_service_gc_safe_point: barriers.first().map_or(points.txn, |(_, oldest)| oldest.at).get(),
         entries: Some(barriers.iter().map(shown).collect()),
-        stopped_log_backups: expired.iter().map(shown).collect(),
+        stopped_log_backups: log_backups.iter().map(shown).collect(),
+        stopped_standbys: standbys.iter().map(shown).collect(),
+        standby: collection::Standby::of(points.role, present),
     })))
 }
 

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mvcc::Request;
-use proto::kvrpcpb::{self, Mutation, PessimisticRollbackRequest, ResolveLockRequest};
+use proto::kvrpcpb::{
+    self, Mutation, PessimisticRollbackRequest, PrewriteRequest, ResolveLockRequest, ScanLockRequest,
+};
 use proto::txn::{ChangesRequest, CommandRequest, PollRequest};
 use rights::{Keys, Need, Refusal};
 use types::{KeyRange, RequestError};
@@ -59,6 +61,11 @@ pub(super) fn judge(access: &Access, request: &mut Request, is_from_tikv: bool) 
                 (*low, *high) = (range.start, range.end);
             }
             return look(Keys::Range(low, high));
+        }
+        // Only a replicator names an epoch (M8).
+        Request::ScanLock(ScanLockRequest { epoch: 1.., .. })
+        | Request::Prewrite(PrewriteRequest { epoch: 1.., .. }) => {
+            access.judge(Need::Root)?;
         }
         Request::ScanLock(scan) => read(access, [Keys::Range(&scan.start_key, &scan.end_key)])?,
         Request::Validate(validate) => read(access, validate.ranges.iter().map(keys_of))?,

@@ -46,6 +46,7 @@ async fn delete(store: &StoreHandle, transactions: &Transactions, call: Call<Req
         Ok(()) => String::new(),
         Err(txn::Error::Request(error)) if !error.is_retryable() => error.to_string(),
         Err(error @ txn::Error::Aborted { .. }) => error.to_string(),
+        Err(txn::Error::Standby) => mvcc::STANDBY.to_owned(),
         Err(_) => return Err(UNFINISHED),
     };
     Ok(Answer::DeleteRange(DeleteRangeResponse { error, ..DeleteRangeResponse::default() }))

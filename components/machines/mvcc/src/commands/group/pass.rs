@@ -112,6 +112,11 @@ impl<'a, 'b> Pass<'a, 'b> {
 
     /// Runs a command. The later commands see its writes only if it stays in the group.
     pub(super) fn run(&mut self, runner: &Runner, command: &CommandRequest, at: Timestamp) -> Result<Effect, Left> {
+        // Before the credit, or the old holder of a lease would renew beside the new one. The prewrite of the caller's
+        // transaction then gets the refusal (M8).
+        if self.context.mvcc.role().is_standby() && !(planted!("credit-in-standby") && command.has_credit) {
+            return Err(UNFIT);
+        }
         if let Some(done) = self.renew_on_credit(command)? {
             return Err(Outcome::Done(done).into());
         }
@@ -132,11 +137,11 @@ impl<'a, 'b> Pass<'a, 'b> {
     }
 
     /// Under the latches, so a `Seal` either has raised its seal, or waits for the batch. The fence lies above the
-    /// seals that earlier leaders have got (X17).
+    /// seals that earlier leaders have got (X17), and the epoch above those of another primary.
     fn check_tickets(&self, tickets: &Tickets) -> Result<(), Left> {
         let fence = if planted!("ticket-outlives-tenure") { Timestamp::ZERO } else { self.context.memory.fence() };
         let seals = tickets.leases.iter().map(|lease| self.context.mvcc.seals().of(*lease));
-        let Timestamp(sealed) = seals.fold(fence, Timestamp::max);
+        let sealed = seals.fold(fence, Timestamp::max).0.max(self.context.mvcc.role().epoch());
         if tickets.commit_ts <= sealed { Err(Outcome::Sealed(sealed).into()) } else { Ok(()) }
     }
 

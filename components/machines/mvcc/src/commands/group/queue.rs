@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use layer::Call;
 use proto::txn::command_response::Outcome;
-use proto::txn::{CommandResponse, RenewalRequest, RenewalResponse};
-use types::{Instant, RequestError, Responder};
+use proto::txn::{CommandResponse, RenewalRequest, RenewalResponse, SeatRequest, SeatResponse};
+use types::{Instant, RequestError, Responder, planted};
 
 use crate::context::Context;
 use crate::message::{Answer, Request};
@@ -45,12 +45,30 @@ fn ends_note(result: &Result<Answer, RequestError>) -> bool {
     )
 }
 
+/// The epoch under which a reaper must have counted. In a standby no reaper has it.
+fn epoch_of_reapers(context: Context<'_>) -> u64 {
+    match context.mvcc.role() {
+        _ if planted!("reapers-count-in-standby") => 0,
+        role if role.is_standby() => u64::MAX,
+        role => role.epoch(),
+    }
+}
+
+pub(in crate::commands) fn seat(context: Context<'_>, request: &SeatRequest) -> SeatResponse {
+    match epoch_of_reapers(context) {
+        u64::MAX => SeatResponse::default(),
+        epoch => SeatResponse { epoch, ..context.memory.reapers.seat(request, context.turn.now()) },
+    }
+}
+
 pub(in crate::commands) fn last_renewal(context: Context<'_>, request: &RenewalRequest) -> RenewalResponse {
     let now = context.turn.now();
     let ttl = Duration::from_millis(request.ttl_ms);
     let credits = &context.memory.credits;
     let arrived = context.mvcc.renewals().left(renewals::name(&request.key), ttl, now);
-    let left = arrived.max(credits.left(&request.key, ttl, now));
+    // The owner may have renewed at another primary since the reaper began to count (M10).
+    let is_outdated = request.reaper != 0 && request.epoch < epoch_of_reapers(context);
+    let left = if is_outdated { ttl } else { arrived.max(credits.left(&request.key, ttl, now)) };
     let wants_turn = left.is_zero() && request.reaper != 0;
     let taken = wants_turn.then(|| context.memory.reapers.take_turn(&request.key, request.reaper, now));
     let millis = |time: Duration| time.as_nanos().div_ceil(1_000_000) as u64;

@@ -155,7 +155,7 @@ fn the_history_point_keeps_only_the_tallies_of_its_keys() {
         };
         let collect_and_count = |tenure: &mut Tenure, history: Option<Timestamp>| {
             let point = Timestamp(tenure.timestamp());
-            tenure.mvcc().learn(SafePoints { gc: point, txn: point, history });
+            tenure.mvcc().learn(SafePoints { gc: point, txn: point, history, ..SafePoints::default() });
             tenure.serve(RegionGcRequest::default());
             let KeyRange { start, end } = KeyRange::prefix(prefix);
             let version = tenure.timestamp();

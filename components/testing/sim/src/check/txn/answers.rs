@@ -91,6 +91,7 @@ impl Answers {
                     gc: known.gc.max(points.gc),
                     txn: known.txn.max(points.txn),
                     history: known.history.max(points.history),
+                    ..known
                 };
                 let holds = floor.gc <= points.gc
                     && floor.txn <= points.txn

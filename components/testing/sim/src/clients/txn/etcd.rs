@@ -63,6 +63,7 @@ async fn work(user: Arc<User>, place: u64) {
         max_txn_operations: 8,
         max_watchers: 12,
         has_local_reads: false,
+        checks_role: false,
         history_period: user.mix().gc.look_period(),
         // For a few events, for some dozen, or for all.
         ring_bytes: user.pick(&[1 << 10, 16 << 10, 1 << 20]),

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mvcc::{Answer, Request};
-use types::{Peer, RegionDescriptor, RequestError, RequestHeader, SafePoints, StoreId, Timestamp};
+use types::{
+    ClusterRole, Peer, RegionDescriptor, RequestError, RequestHeader, RoleChange, SafePoints, StoreId, Timestamp,
+};
 
 use crate::node::Endpoint;
 use crate::node::cell::{Life, Outgoing};
@@ -43,6 +45,7 @@ pub(crate) enum Question {
     SafePoints,
     Advance(SafePoints),
     AdvanceHistory(Timestamp),
+    ChangeRole(RoleChange),
     Barrier { name: Bytes, at: Timestamp, ttl: Duration },
 }
 
@@ -53,6 +56,7 @@ pub(crate) enum TxnReply {
     Located(RegionDescriptor, Option<Peer>),
     Timestamp(Timestamp),
     SafePoints(SafePoints),
+    Role(ClusterRole),
     Done,
 }
 

@@ -52,6 +52,9 @@ pub(crate) fn ask_coordinator(coordinator: &Coordinator, question: Question, bac
         Question::AdvanceHistory(target) => {
             coordinator.request(Change::AdvanceHistory { target, reply: reply(back, |_| TxnReply::Done) });
         }
+        Question::ChangeRole(change) => {
+            coordinator.request(Change::ChangeRole { change, reply: reply(back, TxnReply::Role) });
+        }
         Question::Barrier { name, at, ttl } => {
             coordinator.request(Change::SetBarrier { name, at, ttl, reply: reply(back, |_| TxnReply::Done) });
         }
@@ -98,6 +101,7 @@ impl OwnOracle {
                 TxnReply::Done
             }
             Question::AdvanceHistory(_) => TxnReply::Done,
+            Question::ChangeRole(_) => TxnReply::Role(self.points.role),
             Question::Barrier { name, at, ttl } => {
                 self.barriers.insert(name.clone(), (*at, now + *ttl));
                 TxnReply::Done

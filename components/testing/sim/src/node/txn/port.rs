@@ -15,7 +15,10 @@ use parking_lot::Mutex;
 use routes::Seek;
 use store::WeakStoreHandle;
 use txn::Oracle;
-use types::{Instant, Peer, RegionDescriptor, RequestError, RequestHeader, SafePoints, StoreId, Timestamp};
+use types::{
+    ClusterRole, Instant, Peer, RegionDescriptor, RequestError, RequestHeader, RoleChange, SafePoints, StoreId,
+    Timestamp,
+};
 
 use super::message::{Address, Envelope, LayerCall, Message, Question, TxnReply};
 use super::shared::TxnRun;
@@ -273,6 +276,11 @@ impl Oracle for Port {
 
     fn advance_history(&self, to: Timestamp) -> Reply<()> {
         self.ask_oracle(Question::AdvanceHistory(to), done)
+    }
+
+    fn change_role(&self, change: RoleChange) -> Reply<ClusterRole> {
+        let open = |told| if let TxnReply::Role(role) = told { Some(role) } else { None };
+        self.ask_oracle(Question::ChangeRole(change), open)
     }
 
     fn barrier(&self, name: Bytes, at: Timestamp, ttl: Duration) -> Reply<()> {

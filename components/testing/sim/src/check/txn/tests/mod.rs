@@ -148,7 +148,7 @@ impl Script {
 
     fn safe_point(&mut self, at: u64) -> Checked {
         let call = self.number();
-        let points = SafePoints { gc: Timestamp(at), txn: Timestamp(at), history: None };
+        let points = SafePoints { gc: Timestamp(at), txn: Timestamp(at), ..SafePoints::default() };
         self.tell(TxnEvent::SafePointsAsked { call }).fine();
         self.tell(TxnEvent::SafePointsTold { call, points })
     }
