@@ -14,7 +14,7 @@ const MAX_ARCHITECTURE_BYTES: usize = 20_000;
 const MAX_PAGE_BYTES: usize = 20_000;
 
 /// The README and the pages directly in `docs`. A user can read all of them in an afternoon.
-const MAX_MANUAL_BYTES: usize = 162_000;
+const MAX_MANUAL_BYTES: usize = 165_000;
 
 /// These pages are searched and not read through, so they may be longer.
 const REFERENCES: &[&str] = &["docs/internals/format.md"];

@@ -28,7 +28,7 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
             &["metadata"],
         ],
     ),
-    ("drivers", &[&["snapshot", "txn"], &["store", "backup", "etcd"], &["node"], &["coordinator"]]),
+    ("drivers", &[&["snapshot", "txn"], &["store", "backup", "etcd"], &["node", "standby"], &["coordinator"]]),
     ("io", &[&["net", "engine_rocks", "folders"], &["transport", "client"]]),
     ("front", &[&["embed", "services", "raftyard_db"], &["server"]]),
     ("testing", &[&["testkit", "tools", "raftyard-proto-generator", "features"], &["sim"], &["raftyard_sim"]]),
@@ -115,7 +115,7 @@ const IO: &[&str] = &["runtime", "crossbeam-channel", "parking_lot", "libc", "ru
 
 /// Transactions stand on the public seam alone, as an embedder's own layer does. So they, and their tests, use none of
 /// the store's inner crates.
-const ON_THE_SEAM: &[&str] = &["mvcc", "txn", "backup", "etcd"];
+const ON_THE_SEAM: &[&str] = &["mvcc", "txn", "backup", "etcd", "standby"];
 const BEHIND_THE_SEAM: &[&str] = &["region", "apply", "snapshot", "store"];
 
 /// Crates in which threads start.

@@ -1,0 +1,116 @@
+//! The differences between two snapshots: for a full sync, a rollback, and `verify` (M12, M13, M15).
+
+use std::cmp::Ordering;
+use std::collections::VecDeque;
+
+use futures::TryStreamExt;
+use futures::future::try_join;
+use layer::{BoxFuture, in_parallel};
+use txn::{Client, LongRead, Snapshot, VersionScan};
+use types::{KeyRange, Timestamp};
+
+use crate::form::{Form, Pair, is_local};
+use crate::owner::{Owner, Write};
+use crate::site::{Result, retry};
+
+/// So many regions are compared at a time.
+const WORKERS: usize = 4;
+const PAGE: VersionScan = VersionScan { limit: 4096, is_backward: false, keys_only: false };
+
+/// A cluster at one timestamp, which a hold or a barrier keeps.
+#[derive(Clone, Copy)]
+pub(crate) struct Side<'a> {
+    pub(crate) client: &'a Client,
+    pub(crate) at: Timestamp,
+    /// Whether its pairs are taken as they are stored, and not in the form of a copy.
+    pub(crate) is_stored: bool,
+}
+
+/// Takes the writes that would make a page of the second side equal to the first one.
+type OnPage<'a> = &'a (dyn Fn(Vec<Write>) -> BoxFuture<'a, Result<()>> + Sync);
+
+/// Gives the number of the wanted pairs.
+pub(crate) async fn compare(wanted: Side<'_>, found: Side<'_>, on_page: OnPage<'_>) -> Result<u64> {
+    let form = &Form::new(wanted.client);
+    let compare_part = |range: KeyRange| async move {
+        let (mut wanted, mut found) = (Pages::new(wanted, form, &range), Pages::new(found, form, &range));
+        loop {
+            try_join(wanted.fill(), found.fill()).await?;
+            if wanted.pairs.is_empty() && found.pairs.is_empty() {
+                return Ok(wanted.count);
+            }
+            on_page(differences(&mut wanted, &mut found)).await?;
+        }
+    };
+    let parts = Vec::from_iter(wanted.client.parts(KeyRange::all()).await?.into_iter().map(compare_part));
+    in_parallel(WORKERS, parts.into_iter()).try_collect::<Vec<u64>>().await.map(|counts| counts.iter().sum())
+}
+
+/// Makes a standby a copy of a snapshot, and gives the number of its pairs. The committed record must be torn.
+pub(crate) async fn full_sync(client: &Client, at: Timestamp, owner: &Owner<'_>) -> Result<u64> {
+    let read = &LongRead::begin(&owner.site.client).await?;
+    let found = Side { client: &owner.site.client, at: read.timestamp(), is_stored: true };
+    let load = move |writes: Vec<Write>| -> BoxFuture<'_, Result<()>> {
+        read.note_progress();
+        Box::pin(async move { owner.load(&writes).await })
+    };
+    compare(Side { client, at, is_stored: false }, found, &load).await
+}
+
+struct Pages<'a> {
+    snapshot: Snapshot,
+    form: Option<&'a Form>,
+    rest: Option<KeyRange>,
+    pairs: VecDeque<Pair>,
+    count: u64,
+}
+
+impl<'a> Pages<'a> {
+    fn new(side: Side<'_>, form: &'a Form, range: &KeyRange) -> Self {
+        let (snapshot, form) = (side.client.snapshot(side.at), Some(form).filter(|_| !side.is_stored));
+        Self { snapshot, form, rest: Some(range.clone()), pairs: VecDeque::new(), count: 0 }
+    }
+
+    /// Afterwards it has pairs, or has ended.
+    async fn fill(&mut self) -> Result<()> {
+        while let Some(range) = self.rest.clone().filter(|_| self.pairs.is_empty()) {
+            let (snapshot, form, range) = (&self.snapshot, self.form, &range);
+            let read = || async move {
+                let (mut page, rest) = snapshot.scan_versioned(range.clone(), PAGE).await?;
+                page.retain(|pair| !is_local(&pair.key));
+                match form {
+                    Some(form) => Ok((form.page(snapshot, page).await?, rest)),
+                    None => Ok((page.into_iter().map(|pair| (pair.key, pair.value)).collect(), rest)),
+                }
+            };
+            let (pairs, rest): (Vec<Pair>, _) = retry(read).await?;
+            self.count += pairs.len() as u64;
+            (self.pairs, self.rest) = (pairs.into(), rest);
+        }
+        Ok(())
+    }
+
+    fn needs_page(&self) -> bool {
+        self.pairs.is_empty() && self.rest.is_some()
+    }
+}
+
+/// Takes pairs from both sides, until one of them needs its next page.
+fn differences(wanted: &mut Pages<'_>, found: &mut Pages<'_>) -> Vec<Write> {
+    let mut writes = Vec::new();
+    while !wanted.needs_page() && !found.needs_page() {
+        let order = match (wanted.pairs.front(), found.pairs.front()) {
+            (Some(wanted), Some(found)) => wanted.0.cmp(&found.0),
+            (Some(_), None) => Ordering::Less,
+            (None, Some(_)) => Ordering::Greater,
+            (None, None) => break,
+        };
+        let old = if order.is_ge() { found.pairs.pop_front() } else { None };
+        match if order.is_le() { wanted.pairs.pop_front() } else { None } {
+            new if new == old => {}
+            Some((key, value)) => writes.push((key, Some(value))),
+            None => writes.extend(old.map(|(key, _)| (key, None))),
+        }
+    }
+    writes
+}
