@@ -454,4 +454,19 @@ scenes! {
     // A restart ends the silence of a diverged peer (H4).
     // A peer with a longer history than its leader notices nothing (H4).
     all_volumes_return_from_different_moments: 0;
+
+    // A killed switchover loses a write, or cannot be repeated (M16). A standby shows half a transfer (M13).
+    roles_switch_under_kills: 0;
+    // A store learns of the fence late. A primary takes the write of a replicator (M8).
+    a_fence_stops_all_writers: 0;
+    // A commit is acknowledged above the fence (M9).
+    a_commit_comes_after_a_switchover: 0;
+    // A standby renews on credit (M8). Its reapers count (M10).
+    a_lease_outlasts_a_standby: 0;
+    // A part of a window counts as consistent, or stays after a failover (M13).
+    a_replicator_dies_in_a_window: 0;
+    // A replicator wipes the new primary (M12). A watch resumes at another cluster (M17).
+    a_replicator_outlives_a_failover: 0;
+    // A leased key stays, a freed one goes, or a revision changes (M14). An etcd port serves stale keys (M10).
+    leased_keys_change_clusters: 0;
 }

@@ -691,4 +691,39 @@ bugs! {
     a_format_that_is_not_raised: "format-not-raised", "U3", Calm in a_split_is_never_committed,
         "A store takes a ban, and an earlier release can still start on its disk.",
         &[("upgrade", "an earlier release")];
+
+    // A standby cluster.
+    a_role_that_spreads_by_itself: "role-spreads-by-itself", "M8", Calm in a_fence_stops_all_writers,
+        "A fence does not wait until each leader knows it, so a store writes on.",
+        &[("scene", "must refuse a put")];
+    a_replicator_without_an_epoch: "replicator-without-epoch", "M8", Calm in a_fence_stops_all_writers,
+        "A late write of a replicator lands after the failover.",
+        &[("scene", "must refuse a late replicator")];
+    a_credit_in_a_standby: "credit-in-standby", "M8", Calm in a_lease_outlasts_a_standby,
+        "A standby renews a lease on credit, beside the holder at the new primary.",
+        &[("scene", "must refuse a renewal")];
+    a_fence_that_leaves_locks: "fence-leaves-locks", "M9", Calm in a_commit_comes_after_a_switchover,
+        "A fence leaves prewritten transactions alone, and one commits above it.",
+        &[("scene", "must acknowledge no commit")];
+    reapers_that_count_in_a_standby: "reapers-count-in-standby", "M10", Calm in a_lease_outlasts_a_standby,
+        "The reapers of a standby count on, so leases end at its promotion.",
+        &[("scene", "must get its whole time")];
+    a_replicator_that_orders_a_full_sync: "replicator-orders-full-sync", "M12", Calm in a_replicator_outlives_a_failover,
+        "A replicator without a record begins a full sync, and wipes the new primary.",
+        &[("scene", "must keep its writes")];
+    a_checkpoint_apart_from_its_data: "checkpoint-apart-from-data", "M13", Calm in roles_switch_under_kills,
+        "The changes and their checkpoint are written in several transactions.",
+        &[("scene", "must add up")];
+    a_first_mark_that_is_whole: "first-mark-is-whole", "M13", Calm in a_replicator_dies_in_a_window,
+        "After a kill the first mark counts as consistent, and later parts of a window stay.",
+        &[("scene", "must add up")];
+    an_ownership_that_is_copied: "ownership-copied", "M14", Calm in leased_keys_change_clusters,
+        "The records of leased keys are copied as they are.",
+        &[("scene", "must delete its own keys")];
+    a_promotion_that_keeps_its_timestamps: "promotion-keeps-timestamps", "M16", Calm in roles_switch_under_kills,
+        "A new primary does not pass the timestamps of the old one, so fencing tokens fall.",
+        &[("scene", "must rise across clusters")];
+    a_promotion_that_keeps_its_history: "promotion-keeps-history", "M16", Calm in a_replicator_outlives_a_failover,
+        "A cursor of the old primary resumes at the new one.",
+        &[("scene", "cursor of the old primary must fail")];
 }

@@ -8,8 +8,8 @@
 //! A scene has two regions, and three stores or five. In scenes of transactions, keys below `m` are led by the first
 //! store, and the others by the second.
 //!
-//! Reading order: `stage` with `faults`, `requests`, `actors`, `followers`, `hosts`, `lost`; then the scenes, in the
-//! order of [`SCENES`]. [`costs`] uses the same stage to count messages.
+//! Reading order: `stage` with `faults`, `requests`, `actors`, `followers`, `hosts`, `lost`, `sites`; then the
+//! scenes, in the order of [`SCENES`]. [`costs`] uses the same stage to count messages.
 
 mod actors;
 mod bad_tables;
@@ -39,9 +39,11 @@ mod replicas;
 mod requests;
 mod resolving;
 mod rollbacks;
+mod sites;
 mod slow_disks;
 mod spans;
 mod stage;
+mod standbys;
 mod tenures;
 mod tickets;
 
@@ -258,6 +260,13 @@ pub const SCENES: &[Scene] = &[
     scene!(bad_tables::a_damaged_table_keeps_its_keys),
     scene!(slow_disks::all_disks_are_slow),
     scene!(slow_disks::all_disks_are_slow_under_the_coordinator by Init),
+    scene!(standbys::roles_switch_under_kills),
+    scene!(standbys::a_fence_stops_all_writers),
+    scene!(standbys::a_commit_comes_after_a_switchover),
+    scene!(standbys::a_lease_outlasts_a_standby),
+    scene!(standbys::a_replicator_dies_in_a_window),
+    scene!(standbys::a_replicator_outlives_a_failover),
+    scene!(standbys::leased_keys_change_clusters),
     scene!(hosted::a_deposed_coordinator_is_asked by Init),
     scene!(hosted::a_coordinator_misses_a_term by Init),
     scene!(hosted::members_take_timestamps),
