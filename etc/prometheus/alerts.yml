@@ -371,6 +371,14 @@ groups:
           summary: "Run `raftyard ctl health`, which names the cause and its remedy: the GC safe point is stuck, and old versions fill the disks."
           runbook: docs/alerts.md#old-versions-stay
           runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#old-versions-stay"
+      - alert: RaftyardStandbyBehind
+        expr: sum by (cluster) (raftyard_health_problems{kind="standby-behind"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Run `raftyard ctl health` at the standby: a failover would lose more than a minute of writes, or cannot begin."
+          runbook: docs/reference/standby.md#the-standby-is-behind
+          runbook_url: "{{ $externalURL }}/user/viewer.html?reference/standby.md#the-standby-is-behind"
       - alert: RaftyardBackupBehind
         expr: sum by (cluster) (raftyard_health_problems{kind="backup-behind"}) > 0
         for: 5m

@@ -59,6 +59,11 @@ pub struct TlsArgs {
 }
 
 impl TlsArgs {
+    /// The directory, the authority, the certificate and the key.
+    pub fn of_paths([certs_dir, ca_path, cert_path, key_path]: [Option<PathBuf>; 4]) -> Self {
+        Self { certs_dir, ca_path, cert_path, key_path }
+    }
+
     /// The values of the variables. An empty variable counts as not set.
     pub fn of_variables(environment: &[(String, String)]) -> Self {
         let value = |wanted: &str| {

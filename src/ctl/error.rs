@@ -171,6 +171,12 @@ pub enum CtlError {
     /// The restore of such a snapshot cannot begin, or cannot go on.
     #[error("the snapshot is not restored: {0}")]
     NotRestored(String),
+    /// A command of `standby` is refused, or has stopped.
+    #[error("{0}{advice}", advice = if matches!(.0, standby::Error::Failed(_)) { "; repeat the command" } else { "" })]
+    Standby(#[from] standby::Error),
+    /// A standby is no copy of its primary.
+    #[error("the standby differs from its primary: copy anew by `raftyard ctl standby create ADDRESS --replace`")]
+    StandbyDiffers,
     /// Something is wrong with the cluster.
     #[error("the cluster has problems: see above")]
     Problems,
@@ -215,6 +221,9 @@ impl CtlError {
             Self::Unchanged(_) => "RY-CTL-081",
             Self::Snapshot { .. } => "RY-CTL-090",
             Self::NotRestored(_) => "RY-CTL-091",
+            Self::Standby(standby::Error::Refused(_)) => "RY-CTL-100",
+            Self::Standby(standby::Error::Failed(_)) => "RY-CTL-101",
+            Self::StandbyDiffers => "RY-CTL-102",
         })
     }
 
@@ -248,7 +257,9 @@ impl CtlError {
             | Self::StillNeeded { .. }
             | Self::EvictionEnded(_) => STATUS_REFUSED,
             Self::Missing(_) => STATUS_MISSING,
-            Self::Problems => STATUS_PROBLEMS,
+            Self::Problems | Self::StandbyDiffers => STATUS_PROBLEMS,
+            Self::Standby(standby::Error::Refused(_)) => STATUS_REFUSED,
+            Self::Standby(standby::Error::Failed(_)) => STATUS_UNREACHABLE,
             Self::Io(_) => STATUS_FAILED,
             Self::Client(error) => match error {
                 ClientError::Pd(PdError::NoEndpoints | PdError::BadEndpoint(_) | PdError::Mixed(_)) => STATUS_USAGE,

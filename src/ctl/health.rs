@@ -11,10 +11,11 @@ use crate::hints::hint;
 /// Shows the problems, and fails when there are some: scripts look at the status alone.
 pub async fn run(cluster: &AdminClient, output: Output) -> Result<(), CtlError> {
     let overview = Watch::new(cluster, Vec::new).overview().await;
-    let Overview { kind, safe_points, holds, problems, notices, region_count, unhealthy_regions, .. } = &*overview;
+    let Overview { kind, safe_points, holds, standby, problems, notices, region_count, unhealthy_regions, .. } =
+        &*overview;
     let answer = json!({
         "problems": problems, "notices": notices, "region_count": region_count, "unwell_regions": unhealthy_regions,
-        "kind": kind, "safe_points": safe_points, "holds": holds,
+        "kind": kind, "safe_points": safe_points, "holds": holds, "standby": standby,
     });
     output.show(&answer, || told(&overview))?;
     if problems.is_empty() { Ok(()) } else { Err(CtlError::Problems) }

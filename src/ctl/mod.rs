@@ -34,6 +34,7 @@ mod region;
 mod rule;
 mod rule_file;
 pub mod scheduler;
+mod standby;
 mod store;
 pub mod store_name;
 mod top;
@@ -252,6 +253,7 @@ async fn execute(args: &CtlArgs, cluster: &AdminClient) -> Result<(), CtlError> 
         CtlCommand::Rights(command) => auth::run(args, cluster, output, command).await,
         CtlCommand::Hold { command } => hold::run(args, cluster, output, command.as_ref()).await,
         CtlCommand::Etcd { command } => etcd::run(args, cluster, kind, output, command).await,
+        CtlCommand::Standby(wanted) => Box::pin(standby::run(args, cluster, output, wanted)).await,
         CtlCommand::Upgrade { command } => upgrade::run(args, cluster, output, command.as_ref()).await,
         CtlCommand::Store(wanted) => store::run(args, cluster, output, wanted).await,
         CtlCommand::Region(wanted) => region::run(cluster, output, wanted).await,

@@ -157,7 +157,12 @@ fn a_lock_that_the_safe_point_has_passed_is_a_problem() {
         let holder = holder.await.unwrap();
         holder.get_for_update("fruit").await.unwrap();
         let now = client.timestamp().await.unwrap();
-        cluster.pd().await.advance_safe_points(SafePoints { gc: now, txn: now, history: None }).await.unwrap();
+        cluster
+            .pd()
+            .await
+            .advance_safe_points(SafePoints { gc: now, txn: now, ..SafePoints::default() })
+            .await
+            .unwrap();
         has_problem(&ctl, "has passed 1 lock in region").await;
         holder.rollback().await;
         assert!(is_healthy(&ctl).await.contains("note: gc.walks is off"));

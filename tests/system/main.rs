@@ -38,6 +38,7 @@ mod restarts;
 mod rights;
 mod rollbacks;
 mod slow_disks;
+mod standby;
 mod stateful_set;
 mod support;
 mod tikv_client;

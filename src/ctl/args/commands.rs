@@ -16,6 +16,7 @@ use crate::ctl::backup::BulkCommand;
 use crate::ctl::data::{EscapedCommand, KV_NOTES, KvCommand};
 use crate::ctl::range::RangeArgs;
 use crate::ctl::recover::RecoverArgs;
+use crate::ctl::standby::StandbyArgs;
 use crate::ctl::store_name::StoreName;
 use crate::ctl::watch::WatchArgs;
 
@@ -79,6 +80,8 @@ pub enum CtlCommand {
         #[command(subcommand)]
         command: EtcdCommand,
     },
+    /// Keep a standby cluster at another site, or let it take over.
+    Standby(StandbyArgs),
     /// Show how far an upgrade has come, or finish it.
     Upgrade {
         #[command(subcommand)]
@@ -190,6 +193,7 @@ impl CtlCommand {
             Self::Rule { command } => !matches!(command, None | Some(RuleCommand::Show)),
             Self::Hold { command } => matches!(command, Some(HoldCommand::Remove { .. })),
             Self::Upgrade { command } => matches!(command, Some(UpgradeCommand::Finish)),
+            Self::Standby(args) => args.is_change(),
             Self::Rights(command) => command.is_change(),
             Self::LogLevel { level, .. } => level.is_some(),
             Self::ConsistencyCheck { regions } => !regions.is_empty(),

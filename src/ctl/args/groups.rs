@@ -8,7 +8,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
     ("Cluster", &["init", "store", "coordinator", "config", "upgrade", "compact"]),
     ("Regions", &["region", "split", "transfer", "operator", "scheduler", "rule", "snapshots"]),
     ("Rights", &["user", "role", "auth", "quota"]),
-    ("Backup and recovery", &["backup", "hold", "recover", "etcd"]),
+    ("Backup and recovery", &["backup", "hold", "recover", "standby", "etcd"]),
 ];
 
 /// Lets the help list the commands in groups, and leave out those that repeat another command. Clap has no groups of

@@ -108,6 +108,11 @@ pub struct SecurityArgs {
 }
 
 impl SecurityArgs {
+    /// The environment does not count.
+    pub(crate) fn of_flags(flags: TlsArgs) -> Self {
+        Self { flags, reads_variables: false }
+    }
+
     /// What the files say; without any, connections are not encrypted.
     ///
     /// # Errors

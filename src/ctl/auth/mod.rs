@@ -16,6 +16,7 @@ pub use self::show::quotas as quota_table;
 use super::confirm::confirm;
 use super::output::{Output, list};
 use super::{AdminClient, CtlArgs, CtlError};
+use crate::hints::tell;
 
 /// Shows the policy, or changes it.
 pub async fn run(
@@ -95,6 +96,10 @@ async fn apply(args: &CtlArgs, cluster: &AdminClient, output: Output, changes: &
     let state = outcome?;
     if !state.late_stores.is_empty() {
         return Err(CtlError::LateStores(list(state.late_stores.iter().map(u64::to_string))));
+    }
+    let is_copied = !matches!(first, Change::Enable { .. } | Change::Disable);
+    if is_copied && cluster.gc_state().await.is_ok_and(|state| state.standby.is_some()) {
+        tell("this cluster is a standby, and gets the users and quotas of its primary: make the change there");
     }
     let answer = json!({ "enabled": state.policy.enabled, "revision": state.policy.revision });
     output.show(&answer, || match first {

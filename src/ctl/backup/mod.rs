@@ -9,7 +9,7 @@ mod plan;
 pub(super) mod progress;
 mod regions;
 mod sink;
-mod time;
+pub(super) mod time;
 pub(super) mod users;
 
 use std::io::{self, IsTerminal};

@@ -177,6 +177,7 @@ fn next_steps(recovery: &Recovery, keys: Notation) -> Vec<String> {
         lines.push(hint(
             "Deleted users and revoked rights may be back, and new ones lost: check `raftyard ctl auth show`.",
         ));
+        lines.push(hint("A standby may have lost its role, and take writes: check `raftyard ctl standby`."));
     }
     // Not for the newest replicas: they are usually newer than any backup.
     let damaged: Vec<&LostRange> = recovery.lost.iter().filter(|lost| lost.source.loss > Loss::Newest).collect();

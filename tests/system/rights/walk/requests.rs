@@ -338,11 +338,13 @@ fn of_our_clients(name: &str, draw: &mut Draw) -> Vec<u8> {
             encoded!(layer::GroupRequest { commands })
         }
         "Retire" => encoded!(layer::RetireRequest { start_ts: now, ranges: ranges(draw, Model::reads) }),
-        "Renewal" => encoded!(layer::RenewalRequest { key: draw.key(Model::writes), ttl_ms: 1000, reaper: 0 }),
+        "Renewal" => {
+            encoded!(layer::RenewalRequest { key: draw.key(Model::writes), ttl_ms: 1000, reaper: 0, epoch: 0 })
+        }
         "Turn" => {
             let key = draw.key(Model::writes);
             draw.note(Some(false));
-            encoded!(layer::RenewalRequest { key, ttl_ms: 1000, reaper: 1 })
+            encoded!(layer::RenewalRequest { key, ttl_ms: 1000, reaper: 1, epoch: 0 })
         }
         "Gc" | "Detect" | "Seal" | "Seat" | "Waits" => {
             draw.note(Some(name == "Waits"));

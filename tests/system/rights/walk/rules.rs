@@ -60,7 +60,7 @@ const MAIN: Table = &[
     (Hold, "rpc /raftyard.", "feed.Feed/Hold"),
     (Root, "rpc /raftyard.", "backup.Exports/Import cluster.Cluster/Ask cluster.Policies/Measure
         coordinator.Witness/Testify
-        coordinator.Coordinator/ConfirmBootstrap coordinator.Coordinator/AdvanceHistory
+        coordinator.Coordinator/ConfirmBootstrap coordinator.Coordinator/AdvanceHistory coordinator.Coordinator/ChangeRole
         transport.StoreTransport/Exchange transport.SnapshotTransport/Send"),
     // Its answer has the secrets of all users (J6).
     (Store, "rpc /raftyard.", "cluster.Policies/Compare"),
