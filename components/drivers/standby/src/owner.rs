@@ -46,11 +46,15 @@ async fn swap(site: &Site, change: RoleChange) -> Result<ClusterRole> {
 }
 
 impl<'a> Owner<'a> {
-    /// Takes a new epoch, unless the cluster has got another one since `seen`. That makes a primary a standby.
+    /// Takes a new epoch for a command, unless the cluster's role has changed since `seen`. That makes a primary a
+    /// standby. A replicator may have begun during the command's checks, and gives way.
     pub(crate) async fn claim(site: &'a Site, seen: ClusterRole) -> Result<Self> {
-        Self::claim_with(site, seen, site.client.timestamp().await?).await
+        let present = site.role().await?;
+        let is_same = seen.is_standby() && present.since == seen.since && !planted!("replicator-stops-command");
+        Self::claim_with(site, if is_same { present } else { seen }, site.client.timestamp().await?).await
     }
 
+    /// Takes this epoch, unless the cluster has got another one since `seen`.
     pub(crate) async fn claim_with(site: &'a Site, seen: ClusterRole, epoch: Timestamp) -> Result<Self> {
         let since = if seen.is_standby() { seen.since } else { epoch };
         let role = ClusterRole { since, epoch, heard: epoch, ..seen };

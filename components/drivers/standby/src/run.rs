@@ -14,7 +14,7 @@ use crate::compare::full_sync;
 use crate::owner::Owner;
 use crate::record::{Clocks, Record};
 use crate::sets::{DESTROYS, Set, Sets};
-use crate::site::{Error, Result, Site, Standby};
+use crate::site::{COPY_ANEW, Error, Result, Site, Standby};
 
 /// How often both clusters hear of the checkpoint.
 pub(crate) const REPORT_PERIOD: Duration = Duration::from_secs(1);
@@ -72,9 +72,11 @@ impl<'a> Run<'a> {
             Either::Left((outcome, _)) => outcome,
             Either::Right((Err(error), _)) => Err(error),
         };
-        // The setting may be right again at the next start, and the deleted keys would stay.
-        if matches!(&outcome, Err(Error::Refused(cause)) if cause == DESTROYS) {
-            self.owner.commit(&[], &Record { stopped: Some(DESTROYS.to_owned()), ..self.stored().await? }).await?;
+        // For the status. And a setting may be right again at the next start, and the deleted keys would stay.
+        if let Err(Error::Refused(cause)) = &outcome
+            && (cause == DESTROYS || cause.ends_with(COPY_ANEW))
+        {
+            self.owner.commit(&[], &Record { stopped: Some(cause.clone()), ..self.stored().await? }).await?;
         }
         outcome
     }

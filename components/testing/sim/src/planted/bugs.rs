@@ -708,6 +708,9 @@ bugs! {
     reapers_that_count_in_a_standby: "reapers-count-in-standby", "M10", Calm in a_lease_outlasts_a_standby,
         "The reapers of a standby count on, so leases end at its promotion.",
         &[("scene", "must get its whole time")];
+    a_replicator_that_stops_a_command: "replicator-stops-command", "M11", Calm in a_drill_goes_back_at_once,
+        "A command claims by the epoch that it has read before its checks, and loses against a replicator.",
+        &[("scene", "a switchover fails")];
     a_replicator_that_orders_a_full_sync: "replicator-orders-full-sync", "M12", Calm in a_replicator_outlives_a_failover,
         "A replicator without a record begins a full sync, and wipes the new primary.",
         &[("scene", "must keep its writes")];

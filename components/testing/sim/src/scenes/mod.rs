@@ -261,6 +261,7 @@ pub const SCENES: &[Scene] = &[
     scene!(slow_disks::all_disks_are_slow),
     scene!(slow_disks::all_disks_are_slow_under_the_coordinator by Init),
     scene!(standbys::roles_switch_under_kills),
+    scene!(standbys::a_drill_goes_back_at_once),
     scene!(standbys::a_fence_stops_all_writers),
     scene!(standbys::a_commit_comes_after_a_switchover),
     scene!(standbys::a_lease_outlasts_a_standby),

@@ -30,11 +30,16 @@ pub(super) struct Both {
     pub(super) sites: [Site; 2],
     /// All that the commands have told.
     pub(super) told: Arc<Mutex<String>>,
+    /// With TLS and a distance, this takes seconds.
+    pub(super) connect_time: Duration,
 }
 
 impl Outside for Both {
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Site, Error>> {
-        Box::pin(ready(Ok(self.sites[usize::from(address == "1")].clone())))
+        Box::pin(async move {
+            self.client(0).host().sleep(self.connect_time).await;
+            Ok(self.sites[usize::from(address == "1")].clone())
+        })
     }
 
     fn copy_policy<'a>(&'a self, _: &'a Site) -> BoxFuture<'a, Result<(), Error>> {
@@ -85,7 +90,8 @@ pub(super) fn with_sites(stage: &mut StagedCluster<'_>, script: fn(&mut Sites<'_
         let client = key_leases(&stages[at].client).client().clone();
         Site { client, id: ClusterId(at as u64 + 1), address: at.to_string() }
     });
-    let mut sites = Sites { stages, both: Both { sites, told: Arc::default() }, bank: Arc::default() };
+    let both = Both { sites, told: Arc::default(), connect_time: Duration::ZERO };
+    let mut sites = Sites { stages, both, bank: Arc::default() };
     script(&mut sites).map_err(|wrong| format!("{wrong}\nthe commands have told:\n{}", sites.both.told.lock()))?;
     let [_, second] = sites.stages;
     second.finish()

@@ -107,6 +107,18 @@ pub(super) fn roles_switch_under_kills(stage: &mut StagedCluster<'_>) -> Played 
     })
 }
 
+/// The replicator of the old primary begins during the checks of the second switchover.
+pub(super) fn a_drill_goes_back_at_once(stage: &mut StagedCluster<'_>) -> Played {
+    with_sites(stage, |sites| {
+        let _running = [sites.start_transfers(), sites.create()?];
+        sites.switch_to(1)?;
+        sites.both.connect_time = 4 * SECOND;
+        let _replicator = sites.replicate(0, Options::default());
+        sites.pass(SECOND)?;
+        sites.switch_to(0)
+    })
+}
+
 /// No store waits for its next question about the role. Later, a replicator of the standby's time writes.
 pub(super) fn a_fence_stops_all_writers(stage: &mut StagedCluster<'_>) -> Played {
     with_sites(stage, |sites| {
