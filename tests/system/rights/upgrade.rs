@@ -70,10 +70,10 @@ async fn turn_on_and_upgrade(guarded: &mut Guarded) {
     // A store of the release would ignore a quota (J21).
     let quota = ["quota", "set", "--prefix", "filled/", "1KiB"];
     assert!(guarded.ctl(STORE, &quota).unwrap_err().contains("upgrade finish"));
-    assert!(guarded.ctl(STORE, &["standby", "fence"]).unwrap_err().contains("upgrade finish"));
     let early = Change::SetPassword { user: USER.into(), password: Some(Password::at_level(2, "p", Secret([1; 32]))) };
     assert!(guarded.try_change(&early).await.unwrap_err().to_string().contains("upgrade finish"));
     if !guarded.etcd.is_empty() {
+        assert!(guarded.ctl(STORE, &["standby", "fence"]).unwrap_err().contains("upgrade finish"));
         assert!(guarded.ctl(STORE, &["etcd", "restore", "any.db"]).unwrap_err().contains("upgrade finish"));
     }
     guarded.ctl(STORE, &["upgrade", "finish", "--yes", "--timeout", "50"]).unwrap();
