@@ -85,6 +85,10 @@ async fn turn_on_and_upgrade(guarded: &mut Guarded) {
     guarded.ctl(STORE, &["kv", "put", "filled/large", &"v".repeat(64 << 10)]).unwrap();
     guarded.ctl(STORE, &quota).unwrap();
     guarded.says(&["kv", "put", "filled/next", "v"], rights::QUOTA_EXCEEDED).await;
+    // The raw load ends with a scan of all keys.
+    for key in ["filled/large", "filled/next"] {
+        guarded.ctl(STORE, &["kv", "del", key]).unwrap();
+    }
 }
 
 /// Around what bcrypt reads, and the longest one (M6).
