@@ -32,9 +32,12 @@ pub(super) struct Clusters<'a> {
 
 /// Only a person can mend what does not fit. All else may pass.
 fn at_primary(address: &str, error: &CtlError) -> Error {
-    // That flag names the standby here.
-    let text = format!("the primary at {address}: {error}").replace(", or name one that runs with --pd HOST:PORT", "");
+    let text = format!("the primary at {address}: {error}");
     match error {
+        // The usual advice has `--pd`, which names the standby here.
+        CtlError::Ask(AskError::Unreachable { source, .. }) => {
+            Error::Failed(format!("the primary at {address} cannot be reached: {source}; start its servers"))
+        }
         CtlError::Usage(_) | CtlError::NoTransactions(_) | CtlError::Ask(AskError::Refused { status: 403, .. }) => {
             Error::Refused(text)
         }

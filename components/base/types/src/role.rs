@@ -29,6 +29,11 @@ pub struct RoleChange {
 }
 
 impl ClusterRole {
+    /// A primary's hold for a standby has this name, and then the standby's id.
+    pub const STANDBY_HOLD: &str = "standby/";
+    /// The name of a standby's hold on its own last consistent state (M13).
+    pub const FALLBACK_HOLD: &str = "standby-fallback";
+
     /// Whether clients may not write.
     pub fn is_standby(&self) -> bool {
         self.since != Timestamp::ZERO

@@ -16,7 +16,7 @@ use crate::promotion::ROLLS_BACK;
 use crate::record::{Clocks, Lineage, Record};
 use crate::run::{REPORT_PERIOD, Run};
 use crate::sets::DESTROYS;
-use crate::site::{COPY_ANEW, Error, Result, Site, Standby};
+use crate::site::{Error, Result, Site, Standby};
 
 /// After so long without a report, another replicator takes over.
 const SILENCE: Duration = Duration::from_secs(10);
@@ -161,11 +161,11 @@ impl Standby<'_> {
         } else {
             return Ok(primary);
         };
-        Err(Error::Refused(format!("{cause}: {COPY_ANEW}")))
+        Err(Error::broken(&cause))
     }
 
     /// Runs the replicator. It waits while this cluster is a primary, or has another replicator. It ends only with
-    /// [`Error::Refused`].
+    /// an error that needs a person.
     pub async fn replicate(&self) -> Error {
         let mut epoch = Timestamp::ZERO;
         let mut last_address = None;
@@ -212,7 +212,7 @@ impl Standby<'_> {
     /// Compares all keys with the primary's, at the present checkpoint.
     ///
     /// # Errors
-    /// `Refused` if the standby is not consistent, or the primary no longer has the checkpoint.
+    /// `Refused` if the standby is not consistent; `Broken` if the primary no longer has the checkpoint.
     pub async fn verify(&self) -> Result<Verified> {
         let own = &LongRead::begin(&self.own.client).await?;
         let role = self.own.role().await?;
@@ -222,7 +222,7 @@ impl Standby<'_> {
         };
         let primary = self.primary_of(&record).await?;
         let Some(theirs) = LongRead::resumable(&primary.client, Some(checkpoint)).await? else {
-            return Err(Error::Refused(format!("the primary no longer has the checkpoint: {COPY_ANEW}")));
+            return Err(Error::broken("the primary no longer has the checkpoint"));
         };
         let verified = Mutex::new(Verified { checkpoint, ..Verified::default() });
         let count = |writes: Vec<Write>| -> BoxFuture<'_, Result<()>> {

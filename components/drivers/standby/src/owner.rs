@@ -13,9 +13,7 @@ use types::{ClusterRole, RoleChange, Timestamp, planted};
 use crate::record::{KEY, Record, Torn};
 use crate::site::{Error, Result, Site, retry};
 
-/// Keeps the last consistent state of a standby (M13). Nothing is written while no replicator runs, so a long time
-/// costs no space.
-const FALLBACK: &str = "standby-fallback";
+/// Of the hold on the last consistent state. Nothing is written while no replicator runs, so it costs no space.
 const FALLBACK_TIME: Duration = Duration::from_secs(30 * 24 * 3600);
 /// Such a transaction fits one request, so as a rule it commits in one phase.
 const BATCH_KEYS: usize = 512;
@@ -96,7 +94,7 @@ impl<'a> Owner<'a> {
         if record.checkpoint.is_some() {
             // A computed commit timestamp may lie ahead of the oracle, but not when its answer has come (T11).
             let now = self.site.client.timestamp().await?;
-            self.site.client.set_hold(&Hold::new(FALLBACK).lasting(FALLBACK_TIME), now).await?;
+            self.site.client.set_hold(&Hold::new(ClusterRole::FALLBACK_HOLD).lasting(FALLBACK_TIME), now).await?;
             whole_at = Some(now.get());
         }
         record.torn = Some(Torn { until: 0, whole_at });
@@ -107,7 +105,7 @@ impl<'a> Owner<'a> {
 
     /// Call it when the record is consistent.
     pub(crate) async fn drop_fallback(&self) -> Result<()> {
-        Ok(self.site.client.remove_hold(FALLBACK).await?)
+        Ok(self.site.client.remove_hold(ClusterRole::FALLBACK_HOLD).await?)
     }
 
     /// Writes changes and the record in one transaction.

@@ -13,8 +13,8 @@ use types::{Timestamp, planted};
 use crate::compare::full_sync;
 use crate::owner::Owner;
 use crate::record::{Clocks, Record};
-use crate::sets::{DESTROYS, Set, Sets};
-use crate::site::{COPY_ANEW, Error, Result, Site, Standby};
+use crate::sets::{Set, Sets};
+use crate::site::{Error, Result, Site, Standby};
 
 /// How often both clusters hear of the checkpoint.
 pub(crate) const REPORT_PERIOD: Duration = Duration::from_secs(1);
@@ -73,9 +73,7 @@ impl<'a> Run<'a> {
             Either::Right((Err(error), _)) => Err(error),
         };
         // For the status. And a setting may be right again at the next start, and the deleted keys would stay.
-        if let Err(Error::Refused(cause)) = &outcome
-            && (cause == DESTROYS || cause.ends_with(COPY_ANEW))
-        {
+        if let Err(Error::Broken(cause)) = &outcome {
             self.owner.commit(&[], &Record { stopped: Some(cause.clone()), ..self.stored().await? }).await?;
         }
         outcome

@@ -14,7 +14,7 @@ use types::{KeyRange, Timestamp, successor};
 use crate::form::{Form, is_local};
 use crate::owner::Write;
 use crate::record::{KEY, Record};
-use crate::site::{COPY_ANEW, Error, Result, Site, Standby, retry};
+use crate::site::{Error, Result, Site, Standby, retry};
 
 /// About the memory of a change, beside its key and its value.
 const CHANGE_BYTES: usize = 256;
@@ -87,7 +87,7 @@ impl<'a> Sets<'a> {
 
     fn fold(&mut self, folded: &mut Folded, batch: Batch) -> Result<()> {
         if batch.misses_range_deletes {
-            return Err(Error::Refused(DESTROYS.to_owned()));
+            return Err(Error::Broken(DESTROYS.to_owned()));
         }
         batch.stall.iter().for_each(|stall| self.standby.tell(&format!("at the primary, {stall}")));
         // A batch of a watch that waits repeats the last mark.
@@ -114,7 +114,7 @@ impl<'a> Sets<'a> {
     fn check_role(&self, record: Option<Record>) -> Result<()> {
         match record.map(|record| record.primary.cluster) {
             Some(third) if third != self.standby.own.id.0 && third != self.primary.id.0 => {
-                Err(Error::Refused(format!("the primary has become a standby of cluster {third}: {COPY_ANEW}")))
+                Err(Error::broken(&format!("the primary has become a standby of cluster {third}")))
             }
             _ => Ok(()),
         }

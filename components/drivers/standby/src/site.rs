@@ -17,6 +17,9 @@ pub enum Error {
     /// Only a person can help. The text has the way out.
     #[error("{0}")]
     Refused(String),
+    /// The same, and the standby cannot follow its primary from its checkpoint.
+    #[error("{0}")]
+    Broken(String),
     /// Another try may succeed.
     #[error("{0}")]
     Failed(String),
@@ -24,9 +27,14 @@ pub enum Error {
 
 pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// The way out of each error that ends the replication.
-pub(crate) const COPY_ANEW: &str = "this standby may be the best copy that is left; \
-    keep it by `raftyard ctl standby failover`, or copy anew by `raftyard ctl standby create ADDRESS --replace`";
+impl Error {
+    pub(crate) fn broken(cause: &str) -> Self {
+        Self::Broken(format!(
+            "{cause}: this standby may be the best copy that is left; keep it by `raftyard ctl standby failover`, \
+             or copy anew by `raftyard ctl standby create ADDRESS --replace`"
+        ))
+    }
+}
 
 impl From<txn::Error> for Error {
     fn from(error: txn::Error) -> Self {
@@ -40,7 +48,7 @@ impl From<WatchError> for Error {
     fn from(error: WatchError) -> Self {
         match error {
             WatchError::HistoryGone { .. } | WatchError::LateVersion { .. } => {
-                Self::Refused(format!("the primary no longer has the changes behind the checkpoint: {COPY_ANEW}"))
+                Self::broken("the primary no longer has the changes behind the checkpoint")
             }
             WatchError::Failed(error) => error.into(),
             other => Self::Failed(other.to_string()),
@@ -86,7 +94,7 @@ impl Site {
 
     /// The name of the hold that keeps a primary's history for this cluster.
     pub(crate) fn hold_name(&self) -> String {
-        format!("standby/{}", self.id.0)
+        format!("{}{}", ClusterRole::STANDBY_HOLD, self.id.0)
     }
 }
 

@@ -4,7 +4,7 @@
 #![allow(missing_docs, reason = "fields are named as in the answers")]
 
 use serde::{Deserialize, Serialize};
-use types::Timestamp;
+use types::{ClusterRole, Timestamp};
 
 pub use crate::collection::HOLD_BARRIER;
 use crate::collection::{Barrier, GcState};
@@ -42,7 +42,7 @@ pub struct HoldRow {
 impl HoldRow {
     /// The id of the standby cluster for which a primary has this hold.
     pub fn standby(&self) -> Option<&str> {
-        self.name.strip_prefix("standby/")
+        self.name.strip_prefix(ClusterRole::STANDBY_HOLD)
     }
 
     /// The holds among the barriers, the oldest first. The time of day counts only under pd-server, which tells no

@@ -8,4 +8,5 @@ mod fake;
 mod planted;
 mod scenes;
 mod seeds;
+mod standby_record;
 mod workload;

@@ -9,7 +9,7 @@ use cargo_metadata::MetadataCommand;
 use tools::root;
 
 /// Each program is linked anew after an edit below it.
-const MOST_PROGRAMS: usize = 53;
+const MOST_PROGRAMS: usize = 52;
 
 /// The files and folders beside a `main.rs` or `mod.rs` that it does not declare, and those further down.
 fn undeclared(parent: &Path) -> Vec<PathBuf> {

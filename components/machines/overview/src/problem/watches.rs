@@ -1,6 +1,6 @@
 //! Holds that no longer move, and watches that stand still.
 
-use types::StoreId;
+use types::{ClusterRole, StoreId};
 
 use super::{Kind, NAMED, Problem, count, time};
 use crate::poll::Poll;
@@ -23,7 +23,7 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
 
 /// The holds of a replicator have problems of their own.
 fn holds(poll: &Poll) -> impl Iterator<Item = &HoldRow> {
-    poll.holds.iter().filter(|hold| hold.standby().is_none() && hold.name != "standby-fallback")
+    poll.holds.iter().filter(|hold| hold.standby().is_none() && hold.name != ClusterRole::FALLBACK_HOLD)
 }
 
 /// A sentence about the holds that are no problem.
