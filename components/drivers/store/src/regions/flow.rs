@@ -4,7 +4,7 @@
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
 use std::time::Duration;
 
 use apply::Written;
@@ -179,6 +179,10 @@ impl Counters {
 
     /// Puts the region on the readers' lists. Must follow the change that the readers shall see.
     pub(crate) fn announce(&self) {
+        // Either this call sees a cleared flag, or the reader sees the change. On x86 the change is such a fence.
+        if !cfg!(target_arch = "x86_64") {
+            fence(Ordering::SeqCst);
+        }
         for (list, is_listed) in self.news.iter().zip(&self.is_listed) {
             if !is_listed.load(Ordering::SeqCst) {
                 is_listed.store(true, Ordering::SeqCst);
@@ -315,6 +319,7 @@ impl Flows {
         for counters in news.iter().filter_map(|region| self.get(*region)) {
             counters.is_listed[reader as usize].store(false, Ordering::SeqCst);
         }
+        fence(Ordering::SeqCst);
         news
     }
 
