@@ -28,7 +28,7 @@ impl Failure {
         Self { message: one_line(&message.to_string()), code, status: STATUS_FAILED }
     }
 
-    /// Something in the configuration is wrong.
+    /// The configuration is wrong, or does not fit the data. Another start would end in the same way.
     pub fn configuration(message: impl fmt::Display, code: ErrorCode) -> Self {
         Self { status: STATUS_USAGE, ..Self::failed(message, code) }
     }
@@ -77,9 +77,8 @@ impl From<NodeError> for Failure {
             NodeError::Config(ConfigError::Read { ref source, .. }) if may_pass(source) => {
                 Self::failed(&error, error.code())
             }
-            NodeError::Config(_) | NodeError::Copy { .. } | NodeError::OpenPorts => {
-                Self::configuration(&error, error.code())
-            }
+            NodeError::Config(_) => Self::configuration(&error, error.code()),
+            _ if error.is_lasting() => Self::configuration(&error, error.code()),
             _ => Self::failed(&error, error.code()),
         }
     }

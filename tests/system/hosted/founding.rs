@@ -126,6 +126,8 @@ async fn lose_a_disk(cluster: &mut Cluster) {
     let remove = ["store", "remove", &old.to_string(), "--lost", "--yes"];
     until("the old store is given up", async || cluster.ctl(&remove)).await;
     refuses(&mut lost, &["--join", &cluster.endpoints().join(",")], "RY-SERVER-014").await;
+    lost.start_once_with(&["--join", &cluster.endpoints().join(",")]);
+    assert_eq!(lost.end().await.status.code(), Some(2), "systemd would start a removed store for ever");
     cluster.stores[0].ready().await;
     let regions = http::json(&cluster.stores[0].status_address, "/regions").await.unwrap();
     assert_eq!(

@@ -78,6 +78,6 @@ async fn no_second_coordinator(cluster: &mut Cluster) {
     for address in [&cluster.stores[0].address, &cluster.stores[0].status_address] {
         cluster.coordinator.start_once_with(&["--recover-from", address, "--recover-incomplete"]);
         let ended = cluster.coordinator.end().await;
-        assert!(!ended.status.success() && ended.log.contains("RY-SERVER-013"), "{}", ended.log);
+        assert!(ended.status.code() == Some(2) && ended.log.contains("RY-SERVER-013"), "{}", ended.log);
     }
 }

@@ -8,6 +8,7 @@ use engine::EngineError;
 use metadata::CoordinatorError;
 use metadata::rebuild::RebuildError;
 use net::SecurityError;
+use proto::pdpb::ErrorType;
 use store::StoreError;
 use types::codec::DecodeError;
 use types::{ClusterKind, ErrorCode, StoreId};
@@ -187,6 +188,31 @@ impl NodeError {
         }
     }
 
+    /// Whether each start with these settings and this data directory ends in the same way. A port, a mount, a
+    /// certificate or another server may still come, so their errors may pass.
+    pub fn is_lasting(&self) -> bool {
+        let is_lasting_record = |error: Option<&EngineError>| matches!(error, Some(EngineError::Record { .. }));
+        match self {
+            Self::Store(StoreError::Ident { .. } | StoreError::Banned { .. } | StoreError::WentBack { .. })
+            | Self::Pd(PdError::Refused { kind: ErrorType::StoreTombstone | ErrorType::IncompatibleVersion, .. })
+            | Self::Hosted(HostedError::NotAlone { .. })
+            | Self::Intent(IntentError::Damaged { .. })
+            | Self::Role(RoleError::Other { .. } | RoleError::Unclaimed { .. })
+            | Self::CoordinatorExists { .. }
+            | Self::HostedAlready { .. }
+            | Self::Policy(_)
+            | Self::OpenPorts
+            | Self::OtherKind { .. }
+            | Self::Removed { .. }
+            | Self::Copy { .. } => true,
+            // Damage that the next start repairs has a variant of its own.
+            _ if self.is_damage() => true,
+            Self::Engine(error) => is_lasting_record(Some(error)),
+            Self::Store(error) => is_lasting_record(error.of_engine()),
+            _ => false,
+        }
+    }
+
     /// Whether bytes on disk are not what was written. An error of the disk or a newer format is no damage.
     pub(crate) fn is_damage(&self) -> bool {
         match self {
@@ -226,7 +252,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_wrong_bytes_are_damage() {
+    fn only_wrong_bytes_are_damage_and_a_newer_format_lasts_too() {
         let (engine, record, cause) = ("log", "ident", String::new);
         for (error, is_damage) in [
             (EngineError::Corruption { engine, cause: cause() }, true),
@@ -236,8 +262,10 @@ mod tests {
             (EngineError::DiskFull { engine, operation: "open", cause: cause() }, false),
             (EngineError::Locked { path: "log".into() }, false),
         ] {
+            let is_newer = matches!(error, EngineError::Record { source: DecodeError::Version { .. }, .. });
             let error = NodeError::Store(error.into());
-            assert_eq!(error.is_damage(), is_damage, "{error}");
+            assert_eq!((error.is_damage(), error.is_lasting()), (is_damage, is_damage || is_newer), "{error}");
+            assert!(!NodeError::Damaged(Box::new(error)).is_lasting());
         }
     }
 }
