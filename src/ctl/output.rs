@@ -188,7 +188,8 @@ pub fn table<const N: usize>(rows: impl IntoIterator<Item = [TableCell; N]>, emp
 fn fitting<const N: usize>(rows: &[[TableCell; N]], width: Option<u16>) -> String {
     let mut shown: Vec<usize> = (0..N).collect();
     let mut table = chosen(rows, &shown);
-    let Some(width) = width else { return table.trim_fmt() };
+    // A serial console tells the size zero.
+    let Some(width) = width.filter(|width| *width > 0) else { return table.trim_fmt() };
     let is_too_wide = |table: &Table| {
         let wanted =
             table.column_max_content_widths().iter().map(|width| usize::from(*width) + COLUMN_GAP).sum::<usize>();
@@ -275,7 +276,7 @@ mod tests {
         let row = [("store", "1"), ("status", "127.0.0.1:20181"), ("state", "Up"), ("written", "1.00 MiB")];
         let rows = [row.map(|(column, text)| left(column, text))];
         let shown = |width| fitting(&rows, width);
-        assert_eq!(shown(None), shown(Some(39)));
+        assert_eq!([shown(Some(39)), shown(Some(0))], [shown(None), shown(None)]);
         assert_eq!(shown(None).lines().next(), Some("STORE  STATUS           STATE  WRITTEN"));
         let narrow = shown(Some(38));
         assert!(

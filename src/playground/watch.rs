@@ -26,10 +26,10 @@ impl Watch {
         Self::Place(ProgressBar::new_spinner().with_style(style))
     }
 
-    /// The rows of the terminal; what does not fit is not shown.
+    /// The rows of the terminal; what does not fit is not shown. A serial console tells none.
     pub fn rows(&self) -> Option<usize> {
         match self {
-            Self::Place(_) => tcgetwinsize(io::stderr()).ok().map(|size| size.ws_row.into()),
+            Self::Place(_) => tcgetwinsize(io::stderr()).ok().map(|size| size.ws_row.into()).filter(|rows| *rows > 0),
             Self::Lines(_) => None,
         }
     }

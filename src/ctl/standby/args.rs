@@ -60,7 +60,7 @@ pub enum StandbyCommand {
         #[arg(long)]
         without_rights: bool,
     },
-    /// Make this standby a primary, because its primary is lost. The writes behind the checkpoint are lost.
+    /// Make this standby a primary, because its primary is lost. The writes after the checkpoint are lost.
     Failover {
         /// Go on although this standby may have parts of transactions.
         #[arg(long)]
