@@ -62,7 +62,7 @@ spec:
       containers:
         - name: raftyard
           # The image of etc/Containerfile, under the name that it has in your registry.
-          image: raftyard:0.4.0
+          image: raftyard:0.5.0
           args:
             - server
             - --addr=0.0.0.0:20160
@@ -80,7 +80,7 @@ spec:
             - {name: main, containerPort: 20160}
             - {name: status, containerPort: 20180}
             - {name: etcd, containerPort: 2479}
-          # With certificates, add `scheme: HTTPS` to both probes.
+          # With certificates, both probes need `scheme: HTTPS`, as in ../kubernetes-secure.
           livenessProbe:
             httpGet: {path: /livez, port: status}
             timeoutSeconds: 5
