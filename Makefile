@@ -22,13 +22,15 @@ endif
 PGO ?= auto
 # A program that is built already: `make dist` and `make deb` then pack it, and compile nothing.
 BUILT :=
+# `make dist CROSS=aarch64` builds for Arm on another processor, with Debian's tools.
+CROSS :=
 # Set by the targets for production alone.
 RELEASE :=
 CARGO := scripts/cargo
 # The commit of the last release: `make upgrade` begins with it, and `make bench` compares with it.
 LAST_RELEASE := 6c2749cc
 
-.PHONY: help run dashboards build test test-long test-all release-check s3 clients page picture chaos balance kubernetes etcd-model patroni upgrade power-cuts sim sim-soak hunts lint verify fix bench counts protocol release dist dist-test install-test deb clean setup
+.PHONY: help run dashboards build test test-long test-all release-check s3 minio clients page picture chaos balance kubernetes pods etcd-model patroni upgrade power-cuts sim sim-soak hunts lint verify fix bench counts protocol release dist dist-test install-test deb deb-test clean setup
 
 # Builds what the flags in $(2) select, and prints the path of the executable $(1).
 executable = $(CARGO) build $(CARGO_FLAGS) $(FEATURES) $(2) --message-format json-render-diagnostics \
@@ -95,6 +97,12 @@ s3: setup ## lint and test the folders in S3, against a server on loopback; only
 	$(CARGO) clippy $(CARGO_FLAGS) --package raftyard-folders --features s3 --all-targets -- -D warnings
 	$(CARGO) test $(CARGO_FLAGS) --package raftyard-folders --features s3
 
+minio: $(if $(BUILT),,setup) ## back up to conda-forge's MinIO and restore, with the program for production, while MinIO is killed; as root
+	@[ "$$(id -u)" = 0 ] || { echo 'make minio makes namespaces: run it as root'; exit 1; }
+	@WANTED='curl iproute2' scripts/setup
+	@programs=$$(scripts/conda minio-server); $(RELEASE_PROGRAM); \
+	$(ALONE) unshare --net --pid --kill-child --mount-proc tests/minio.sh "$$program" "$$programs/minio"
+
 # Debian's package, unless a command shows that it is there.
 unless = $(shell $(1) >/dev/null 2>&1 || echo $(2))
 clients: export WANTED = curl $(call unless,etcdctl --help,etcd-client) $(call unless,python3 -m pip --version,python3-pip) $(call unless,go version,golang-go) \
@@ -134,6 +142,12 @@ kubernetes: setup ## run kube-apiserver on the etcd port under faults and throug
 	@command -v go >/dev/null || { echo 'make kubernetes builds the tests of Kubernetes: install Go 1.26 or newer'; exit 1; }
 	@programs=$$(scripts/kubernetes); released=$(if $(findstring deployment,$(or $(filter-out --%,$(ARGS)),deployment)),$${RAFTYARD_RELEASED:-$$(scripts/released $(LAST_RELEASE) $(FEATURES))}); \
 	$(call long_tests,system::etcd::kubernetes::,KUBERNETES_BIN="$$programs" RAFTYARD_RELEASED="$$released")
+
+pods: export WANTED := bubblewrap curl iproute2 nftables python3
+pods: setup ## run servers and a log backup as the pods of etc/kubernetes-secure, with TLS and rights, without Kubernetes; as root
+	@[ "$$(id -u)" = 0 ] || { echo 'make pods makes namespaces: run it as root'; exit 1; }
+	@programs=$$(scripts/kubernetes); $(PROGRAM); \
+	$(ALONE) unshare --net --pid --kill-child --mount-proc python3 tests/kubernetes/pods.py "$$program" "$$programs/kubectl"
 
 etcd-model: export WANTED = $(call unless,etcdctl --help,etcd-client)
 etcd-model: setup ## compare users, roles and random requests with etcd 3.6, also while servers restart and are cut off; builds that etcd with Go
@@ -218,16 +232,32 @@ counts: setup
 	RAFTYARD_BENCH_BUILD="$$(rustc --version | cut -d ' ' -f 1,2), $$rocksdb RocksDB, $${origin}$(ALLOCATOR)" \
 	  $(CARGO) test $(CARGO_FLAGS) $(FEATURES) --workspace --bench '*' -- --bench $(BENCH) $(ARGS)
 
-release dist dist-test deb picture: RELEASE := yes
-release dist dist-test deb: export WANTED := curl
+release dist dist-test deb deb-test minio picture: RELEASE := yes
+release dist dist-test deb deb-test minio: export WANTED := curl
 # Such a program must run on other machines.
-release dist dist-test deb: export ROCKSDB := compiled
+release dist dist-test deb deb-test minio: export ROCKSDB := compiled
 release: setup ## build the program for production, as target/release/raftyard, with RocksDB inside; PGO=no for no profile
 	@$(RELEASE_PROGRAM); echo "$$program"
 
+ifneq ($(CROSS),)
+ifneq ($(CROSS) $(MAKECMDGOALS),aarch64 dist)
+$(error the only cross build is `make dist CROSS=aarch64`)
+endif
+dist: export WANTED := g++-aarch64-linux-gnu qemu-user
+export CARGO_BUILD_TARGET := aarch64-unknown-linux-gnu
+# RocksDB and the C++ library are found there by their names alone.
+export CARGO_TARGET_DIR := $(or $(CARGO_TARGET_DIR),target)/cross
+export CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER := aarch64-linux-gnu-gcc
+export CXX := aarch64-linux-gnu-g++
+export STRIP := aarch64-linux-gnu-strip
+# The program writes its own manual pages. A training would take hours there.
+export EMULATOR := qemu-aarch64
+PGO := no
+endif
+
 dist dist-test: export STATIC := yes
 dist dist-test: DIST_DIR ?= target/dist
-dist: $(if $(BUILT),,setup) ## make an archive with a static program for other Linux machines in DIST_DIR=target/dist
+dist: $(if $(BUILT),,setup) ## make an archive with a static program for other Linux machines in DIST_DIR=target/dist; CROSS=aarch64 builds for Arm
 	@$(ARCHIVE); echo "$$archive"
 
 dist-test: $(if $(BUILT),,setup) ## make that archive, and follow docs/install.md with it in a fresh system without a compiler; as root
@@ -242,11 +272,16 @@ deb: DEB_DIR ?= target
 deb: $(if $(BUILT),,setup) ## make a Debian package of the program for production in DEB_DIR=target
 	@$(RELEASE_PROGRAM); etc/debian/build "$$program" $(DEB_DIR)
 
+deb-test: $(if $(BUILT),,setup) ## make that package, and try it under systemd in a virtual machine; OLD=FILE is a package to upgrade from; as root
+	@WANTED='debootstrap e2fsprogs qemu-system-x86' scripts/setup
+	@$(RELEASE_PROGRAM); out=$$(mktemp -d); trap 'rm -r "$$out"' EXIT; etc/debian/build "$$program" "$$out"; $(ALONE) tests/deb.sh "$$out"/*.deb $(OLD)
+
 clean: ## remove everything that was built, RocksDB included
 	cargo clean
 
 # Debian's jemalloc only shortens a first build.
 setup:
+	@[ -z "$(CROSS)" ] || [ -d "$$(rustc --print target-libdir --target $(CARGO_BUILD_TARGET))" ] || rustup target add $(CARGO_BUILD_TARGET)
 	@OPTIONAL=$(if $(FEATURES),$(if $(RELEASE)$(wildcard $(or $(CARGO_TARGET_DIR),target)/debug),,libjemalloc-dev)) scripts/setup
 	@[ "$${ROCKSDB:-}" = none ] || scripts/rocksdb --tell >/dev/null
 	@[ -d "$${CARGO_TARGET_DIR:-target}/$(if $(RELEASE),release,debug)" ] || \

@@ -13,20 +13,6 @@ LONGEST_SECONDS=300
 
 refuse() { echo "dist-test: $*" >&2; exit 1; }
 
-# The release and the mirror are those of this machine.
-make_system() {
-    local suite mirror
-    suite=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
-    # shellcheck disable=SC2016
-    mirror=$(apt-get indextargets --no-release-info --format '$(REPO_URI)' "Release: $suite" 'Component: main' | sed -n '/^http/p' | sed -n 1p)
-    echo "== debootstrap $suite, once"
-    rm -rf "$system.part"
-    debootstrap --variant=minbase --include=curl "$suite" "$system.part" ${mirror:+"$mirror"} >"$system.log" 2>&1 ||
-        refuse "debootstrap has failed: see $system.log"
-    # The directory gets its name when it is whole.
-    mv "$system.part" "$system"
-}
-
 # isolated ROOT COMMAND… gives the command a network of its own, and ROOT a /proc. All its processes and mounts end with
 # it.
 isolated() {
@@ -103,9 +89,7 @@ try_alone() {
 
 [ "$(id -u)" = 0 ] || refuse 'run it as root'
 command -v ip >/dev/null || refuse 'ip is missing: install iproute2'
-command -v debootstrap >/dev/null || refuse 'debootstrap is missing: install it'
-mkdir -p "$(dirname "$system")"
-[ -d "$system" ] || make_system
+"$repository/scripts/debian-system" "$system" curl
 work=$(mktemp -d "$system.XXXXXX")
 trap 'rm -rf "$work"' EXIT
 try_page

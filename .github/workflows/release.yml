@@ -1,4 +1,5 @@
-# For a tag such as v0.4.0: builds the static program once, packs it in three ways, tries each, and drafts a release.
+# For a tag such as v0.5.0: builds the static program once for each kind of processor, packs it in three ways, tries
+# each, and drafts a release.
 name: release
 
 on:
@@ -15,7 +16,11 @@ defaults:
 
 jobs:
   build:
-    runs-on: ubuntu-24.04
+    # No cross build: the training and the trials need the real processor.
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 240
     steps:
       - uses: actions/checkout@v4
@@ -46,13 +51,13 @@ jobs:
           tar -xzf target/dist/*.tar.gz -C target/files --strip-components 1
           docker build -f etc/Containerfile --build-context files=target/files -t "raftyard:$VERSION" .
           docker run --rm "raftyard:$VERSION" playground --load 10000 --exit
-          docker save "raftyard:$VERSION" | gzip >"target/dist/raftyard-$VERSION-image.tgz"
+          docker save "raftyard:$VERSION" | gzip >"target/dist/raftyard-$VERSION-$(uname -m)-image.tgz"
       - name: Checksums
         working-directory: target/dist
         run: for file in *.deb *.tgz; do sha256sum "$file" >"$file.sha256"; done
       - uses: actions/upload-artifact@v4
         with:
-          name: dist
+          name: dist-${{ matrix.runner }}
           path: target/dist
           if-no-files-found: error
 
@@ -65,7 +70,7 @@ jobs:
     steps:
       - uses: actions/download-artifact@v4
         with:
-          name: dist
+          merge-multiple: true
       - env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
