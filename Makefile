@@ -246,13 +246,13 @@ endif
 dist: export WANTED := g++-aarch64-linux-gnu qemu-user
 export CARGO_BUILD_TARGET := aarch64-unknown-linux-gnu
 # RocksDB and the C++ library are found there by their names alone.
-export CARGO_TARGET_DIR := $(or $(CARGO_TARGET_DIR),target)/cross
+override export CARGO_TARGET_DIR := $(or $(CARGO_TARGET_DIR),target)/cross
 export CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER := aarch64-linux-gnu-gcc
 export CXX := aarch64-linux-gnu-g++
 export STRIP := aarch64-linux-gnu-strip
 # The program writes its own manual pages. A training would take hours there.
 export EMULATOR := qemu-aarch64
-PGO := no
+override PGO := no
 endif
 
 dist dist-test: export STATIC := yes

@@ -23,7 +23,8 @@ wait_for() { until "$@" >/dev/null 2>&1; do ((SECONDS < LONGEST_SECONDS)) && sle
 ctl() { timeout $LONGEST_SECONDS "$program" ctl --pd "127.0.0.1:2016$1" "${@:2}"; }
 # Writes COUNT values of 1,000 bytes that hardly compress.
 fill() { head -c $(($2 * 750)) /dev/urandom | base64 -w 1000 | nl -w 1 -s , | sed "s,^,$1/," | ctl 1 import --no-header -; }
-sum() { ctl "$1" export - 2>/dev/null | sha256sum; }
+# equals CLUSTER COUNT: it has the keys of the first cluster, and so many.
+equals() { ctl 1 export - >wanted && ctl "$1" export - >found && cmp wanted found && [ "$(wc -l <found)" = "$2" ]; }
 has_objects() { (($(find "s3/bucket/$1" -name xl.meta | wc -l) >= $2)); }
 
 start_minio() {
@@ -75,7 +76,7 @@ begin restore 2 restore s3://bucket/full --rate 10MB --workers 1
 wait_for sh -c "'$program' ctl --pd 127.0.0.1:20162 kv scan --limit 1 | grep -q a/"
 outage
 end
-[ "$(sum 1)" = "$(sum 2)" ]
+equals 2 150000
 echo 'ok: the restored keys are equal'
 
 begin follow 1 follow s3://bucket/log --every 1s
@@ -92,5 +93,5 @@ begin verify 1 verify s3://bucket/log --against-cluster
 end
 begin replay 3 restore s3://bucket/log
 end
-[ "$(sum 1)" = "$(sum 3)" ]
+equals 3 159999
 echo 'ok: the log backup has the writes of the outage'

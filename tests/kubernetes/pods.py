@@ -174,7 +174,7 @@ def main() -> None:
     until("all pods live, and none is ready", lambda: all(pod.passes("livenessProbe") and not pod.passes("readinessProbe") for pod in pods))
 
     page = (REPOSITORY / "docs/kubernetes.md").read_text()
-    commands = re.findall(r"^kubectl exec raftyard-0 -- raftyard ctl ([^#\n]*)", page, re.MULTILINE)
+    commands = re.findall(r"^kubectl exec raftyard-0 -- raftyard ctl (.*)", page.split("apply -k")[1], re.MULTILINE)
     assert any("auth enable" in words for words in commands), "the page turns no rights on"
     for words in [*commands, "role grant shop readwrite --prefix shop/", "role grant shop readwrite --etcd --prefix shop/", "user add shop --role shop"]:
         pods[0].ctl(words)
@@ -211,7 +211,10 @@ def main() -> None:
         pod.start()
         until(f"{pod.name} is ready again", lambda: pod.passes("readinessProbe"))
         until("the key is there", lambda: ask("shop", "kv", "get", "shop/tea").strip() == "12")
-    assert "permission denied" in ask("stranger", "kv", "get", "shop/tea") and follower.process.poll() is None
+    assert "permission denied" in ask("stranger", "kv", "get", "shop/tea")
+    now = time.strftime("%FT%T.999Z", time.gmtime())
+    listing = "backup list /folder --key-file=/etc/raftyard-backup/key"
+    until("the log backup goes on", lambda: max(re.findall(r"\S+Z\b", run(*follower.command(["ctl", *listing.split()])))) > now)
     until("the cluster is healthy", lambda: "the cluster is healthy" in ask(".", "health"))
     follower.process.kill()
     for pod in pods:

@@ -172,6 +172,34 @@ fn a_store_that_waits_for_others_says_how_many() {
     }
 }
 
+/// systemd starts a server again after status 1, and never after status 2.
+#[test]
+fn only_a_refusal_that_lasts_has_status_2() {
+    let data = tempfile::tempdir().unwrap();
+    let [own, raw, txn] = ["c", "raw", "txn"].map(|name| data.path().join(name).to_str().unwrap().to_owned());
+    let any = ["--addr", "127.0.0.1:0", "--status-addr", "127.0.0.1:0", "--log-level", "info"];
+    let mut coordinator =
+        Program::start(&[&["coordinator", "--data-dir", &own, "--replicas", "1"][..], &any].concat(), "");
+    let endpoint = address(&coordinator.wait_for("status_address="));
+    let server = |dir, kind| [&["server", "--data-dir", dir, "--api", kind, "--join", &endpoint][..], &any].concat();
+    let ends = |dir, kind, wanted, code| {
+        let (status, said) = run(&server(dir, kind), "");
+        assert!(status == Some(wanted) && said.contains(code), "{status:?}: {said}");
+    };
+    Program::start(&server(&raw, "raw"), "").wait_for("store serves");
+    ends(&txn, "txn", 2, "RY-COORDINATOR-036");
+    ends(&raw, "txn", 2, "RY-SERVER-012");
+    ends(&own, "raw", 2, "RY-SERVER-007");
+
+    let policy = data.path().join("raw/POLICY");
+    std::fs::write(&policy, "damaged").unwrap();
+    ends(&raw, "raw", 2, "RY-SERVER-015");
+    // A read that fails, as on a bad cable.
+    std::fs::remove_file(&policy).unwrap();
+    std::fs::create_dir(&policy).unwrap();
+    ends(&raw, "raw", 1, "RY-SERVER-015");
+}
+
 /// The address in a line of the log that says that a process serves.
 fn address(line: &str) -> String {
     let (_, rest) = line.split_once("[address=").unwrap();

@@ -120,8 +120,8 @@ pub enum NodeError {
     },
     /// The store's setting asks for another kind than its cluster has.
     #[error(
-        "storage.api is {api}, but the store's cluster is of kind {kind} for life: remove the setting, or make a new cluster \
-         with --api {api}"
+        "storage.api is {api}, but the store's cluster is of kind {kind} for life: remove the setting and any --etcd-addr, or \
+         make a new cluster with --api {api}"
     )]
     OtherKind {
         /// The setting.
@@ -193,18 +193,20 @@ impl NodeError {
     pub fn is_lasting(&self) -> bool {
         let is_lasting_record = |error: Option<&EngineError>| matches!(error, Some(EngineError::Record { .. }));
         match self {
-            Self::Store(StoreError::Ident { .. } | StoreError::Banned { .. } | StoreError::WentBack { .. })
+            Self::Store(StoreError::Banned { .. } | StoreError::WentBack { .. })
             | Self::Pd(PdError::Refused { kind: ErrorType::StoreTombstone | ErrorType::IncompatibleVersion, .. })
             | Self::Hosted(HostedError::NotAlone { .. })
             | Self::Intent(IntentError::Damaged { .. })
             | Self::Role(RoleError::Other { .. } | RoleError::Unclaimed { .. })
             | Self::CoordinatorExists { .. }
             | Self::HostedAlready { .. }
-            | Self::Policy(_)
             | Self::OpenPorts
             | Self::OtherKind { .. }
             | Self::Removed { .. }
             | Self::Copy { .. } => true,
+            Self::Policy(error) => error.is_lasting,
+            // Another kind of cluster. PD's protocol has no type for this refusal, so its code stands for it.
+            Self::Pd(PdError::Refused { message, .. }) => message.contains("RY-COORDINATOR-036"),
             // Damage that the next start repairs has a variant of its own.
             _ if self.is_damage() => true,
             Self::Engine(error) => is_lasting_record(Some(error)),

@@ -16,6 +16,8 @@ const MARK: &str = "HAD_POLICY";
 pub struct PolicyFileError {
     path: String,
     cause: String,
+    /// Whether the bytes are wrong. An error of the disk may pass.
+    pub(crate) is_lasting: bool,
 }
 
 /// `None` at a store that never had a policy. A damaged file is an error, because it must not turn rights off.
@@ -33,7 +35,7 @@ pub(crate) fn read(dir: &Path) -> Result<Option<(PolicyRecord, Policy)>, PolicyF
     {
         return Ok(Some((record, policy)));
     }
-    Err(unusable(dir, "it is damaged, or of a newer release"))
+    Err(PolicyFileError { is_lasting: true, ..unusable(dir, "it is damaged, or of a newer release") })
 }
 
 pub(crate) fn write(dir: &Path, record: PolicyRecord) -> io::Result<()> {
@@ -53,5 +55,5 @@ pub(crate) fn remove(dir: &Path) -> Result<(), PolicyFileError> {
 }
 
 fn unusable(dir: &Path, cause: impl ToString) -> PolicyFileError {
-    PolicyFileError { path: dir.join(FILE).display().to_string(), cause: cause.to_string() }
+    PolicyFileError { path: dir.join(FILE).display().to_string(), cause: cause.to_string(), is_lasting: false }
 }

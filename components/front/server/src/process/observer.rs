@@ -16,6 +16,7 @@ use crate::error::{NodeError, is_store_damage};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cause {
     Copy,
+    Removed,
     Damage,
     Other,
 }
@@ -46,7 +47,11 @@ impl NodeObserver {
     /// Waits for an error, and has the process end with it.
     pub(super) async fn fail_with(self: Arc<Self>, error: impl Future<Output = NodeError>) {
         let error = error.await;
-        self.cause.get_or_init(|| if matches!(error, NodeError::Copy { .. }) { Cause::Copy } else { Cause::Other });
+        self.cause.get_or_init(|| match error {
+            NodeError::Copy { .. } => Cause::Copy,
+            NodeError::Removed { .. } => Cause::Removed,
+            _ => Cause::Other,
+        });
         self.failure.send_replace(Some(format!("{error} ({})", error.code())));
     }
 

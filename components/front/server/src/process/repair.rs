@@ -56,15 +56,16 @@ impl StoreNode {
             |on_damage| Self::launch(config, on_damage, &Registry::new(), logger, on_wait, &|_, resolver| resolver);
         match start(on_damage) {
             Err(error) if error.is_damage() && on_damage == OnDamage::Rebuild && petitioner(dir).is_some() => {
-                let Ok(disk) = DataDisk::open(dir) else { return Err(error) };
+                let Ok(disk) = DataDisk::open(dir) else { return Err(NodeError::Damaged(Box::new(error))) };
                 if disk.damage().is_some() {
                     warn!(logger, "the damaged store does not open"; "reason" => %error);
                     return start(OnDamage::StayShut);
                 }
-                match disk.mark_damaged(&Damage { kind: DamageKind::Unreadable, cause: first_clause(&error) }) {
-                    Ok(()) => Err(NodeError::Damaged(Box::new(error))),
-                    Err(_) => Err(error),
+                let damage = Damage { kind: DamageKind::Unreadable, cause: first_clause(&error) };
+                if let Err(cause) = disk.mark_damaged(&damage) {
+                    warn!(logger, "the file DAMAGED is not written: the next start tries again"; "reason" => %cause);
                 }
+                Err(NodeError::Damaged(Box::new(error)))
             }
             started => started,
         }
@@ -80,6 +81,8 @@ impl StoreNode {
             Some(Cause::Copy) => AfterFailure::ExitForGood,
             _ if config.server.single => AfterFailure::Exit,
             _ if damaged::has_begun(dir) => AfterFailure::Start(OnDamage::Rebuild),
+            // After that, because a rebuild ends with the removal of the old store.
+            Some(Cause::Removed) => AfterFailure::ExitForGood,
             // With the mark no compaction runs, so the store may last, and vote. It gets one such try.
             Some(Cause::Damage) if can_wait && !role.was_damaged => AfterFailure::Start(OnDamage::Rebuild),
             Some(Cause::Damage) if can_wait => AfterFailure::Start(OnDamage::StayShut),
