@@ -7,11 +7,11 @@ set -Eeuo pipefail
 program=$(realpath "$1") minio=$(realpath "$2")
 work=$(mktemp -d)
 trap 'kill -KILL $(jobs -p) 2>/dev/null; wait 2>/dev/null; rm -rf "$work"' EXIT
-trap 'echo "FAILED: $BASH_COMMAND"; tail -n 10 ./*.log' ERR
+trap '{ echo "FAILED: $BASH_COMMAND"; tail -n 10 ./*.log; } >&2' ERR
 cd "$work"
 ip link set lo up
 
-LONGEST_SECONDS=900
+LONGEST_SECONDS=400
 OUTAGE_SECONDS=8
 
 unset "${!AWS_@}" "${!RAFTYARD_@}" {http,https,all}_proxy {HTTP,HTTPS,ALL}_PROXY
@@ -44,11 +44,13 @@ begin() {
 
 # Kills MinIO, runs its arguments, and starts MinIO again when the command has met the outage.
 outage() {
+    local lines
+    lines=$(wc -l <"$log")
     kill -KILL $service
     wait $service 2>/dev/null || true
     "$@"
     sleep $OUTAGE_SECONDS
-    wait_for grep -q 'again' "$log"
+    wait_for awk "NR > $lines && /is repeated/ { found = 1 } END { exit !found }" "$log"
     start_minio
 }
 
@@ -57,7 +59,7 @@ end() { wait $command; cat "$log"; }
 "$program" cert create >/dev/null
 install -D certs/server.pem tls/public.crt
 install -D certs/server-key.pem tls/private.key
-od -An -tx1 -N32 /dev/urandom | tr -d ' \n' >key
+od -An -tx1 -N 32 /dev/urandom | tr -d ' \n' >key
 mkdir -p s3/bucket
 start_minio
 "$minio" --version | sed -n 1p
