@@ -205,8 +205,11 @@ impl NodeError {
             | Self::Removed { .. }
             | Self::Copy { .. } => true,
             Self::Policy(error) => error.is_lasting,
-            // Another kind of cluster. PD's protocol has no type for this refusal, so its code stands for it.
-            Self::Pd(PdError::Refused { message, .. }) => message.contains("RY-COORDINATOR-036"),
+            // PD's protocol has no type for this refusal, so its code stands for it.
+            Self::Pd(PdError::Refused { message, .. }) => {
+                let wrong_kind = CoordinatorError::WrongKind { kind: ClusterKind::Open, reason: String::new() };
+                message.contains(wrong_kind.code().0)
+            }
             // Damage that the next start repairs has a variant of its own.
             _ if self.is_damage() => true,
             Self::Engine(error) => is_lasting_record(Some(error)),
