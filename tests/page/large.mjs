@@ -1,15 +1,12 @@
 // A real coordinator with very many regions. This file plays their one store.
 
 import { createServer } from "node:http";
-import { launch, newAddress } from "./cluster.mjs";
+import { json, launch, newAddress } from "./cluster.mjs";
 import { call, frame } from "./grpc.mjs";
 import { kill, until } from "./processes.mjs";
 
 /** The id of the first region. */
 const FIRST = 1_000_000;
-
-/** A new cluster refuses a store of a lower level. */
-const LEVEL = 1;
 
 /** @type {(count: number, hot: number, label: string) => Promise<import("./cluster.mjs").Process>} Region `n` begins at `key/n`. */
 export async function coordinatorOf(count, hot, label) {
@@ -26,8 +23,10 @@ async function fill(address, count, hot, label) {
   // The id has too many digits for a number.
   const id = async () => (await (await fetch(`http://${address}/pd/api/v1/cluster`)).text()).match(/"id":(\d+)/)?.[1];
   const header = { 1: BigInt(await until("the coordinator leads", id)) };
+  // A new cluster refuses a store of a lower level.
+  const { level } = await json(address, "/pd/api/v1/upgrade");
   await call(address, "pdpb.PD/AllocID", frame({ 1: header }));
-  await call(address, "pdpb.PD/PutStore", frame({ 1: header, 2: { 1: 1, 2: store, 4: { 1: "zone", 2: label }, 5: "8.5.6", 7: store, 1002: LEVEL } }));
+  await call(address, "pdpb.PD/PutStore", frame({ 1: header, 2: { 1: 1, 2: store, 4: { 1: "zone", 2: label }, 5: "8.5.6", 7: store, 1002: level } }));
   for (const step of ["GetLayout", "ConfirmBootstrap"]) await call(address, `raftyard.coordinator.Coordinator/${step}`, frame({ ...header, 2: 1, 3: 1 }));
   /** @type {(nth: number) => string} */
   const key = nth => nth % count ? `key/${String(nth).padStart(6, "0")}` : "";
