@@ -124,7 +124,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Makes the full sync, if one is ordered. Gives the reader of the changes behind the checkpoint.
+    /// Makes the full sync, if one is ordered. Gives the reader of the changes since the checkpoint.
     pub(crate) async fn open(&self) -> Result<Sets<'a>> {
         if self.record().needs_full_sync {
             let at = self.primary.client.timestamp().await?;

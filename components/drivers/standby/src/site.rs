@@ -48,7 +48,7 @@ impl From<WatchError> for Error {
     fn from(error: WatchError) -> Self {
         match error {
             WatchError::HistoryGone { .. } | WatchError::LateVersion { .. } => {
-                Self::broken("the primary no longer has the changes behind the checkpoint")
+                Self::broken("the primary no longer has the changes since the checkpoint")
             }
             WatchError::Failed(error) => error.into(),
             other => Self::Failed(other.to_string()),
