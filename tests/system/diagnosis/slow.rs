@@ -99,21 +99,27 @@ fn a_slow_sync_a_held_lock_and_a_large_scan_name_their_phases() {
         })
         .await;
 
-        for batch in 0..16 {
+        for batch in 0..32 {
             let put = |number| json!({ "request_put": { "key": base64(format!("/many/z{batch}-{number}")), "value": base64([7; 300]) } });
             let answer = etcd.call("kv/txn", json!({ "success": Vec::from_iter((0..128).map(put)) })).await;
             assert!(answer["error"].is_null(), "{answer}");
         }
+        // Our client's first page is too short to be slow. Keys of its own let the later pages tell whose they are.
+        let fill = db.transact(async |txn| {
+            (0..10_000).for_each(|number| txn.put(format!("wide/db/{number}"), "1"));
+            Ok(())
+        });
+        fill.await.unwrap();
         until("a large scan is named", async || {
             let mut txn = tikv.begin_optimistic().await.unwrap();
-            drop(txn.scan("etcd/k//many/tikv".to_owned().."etcd/k//n".to_owned(), 9999).await);
+            drop(txn.scan("wide/by-tikv".to_owned().."x".to_owned(), 9999).await);
             txn.rollback().await.unwrap();
             let client = db.client().unwrap();
             let snapshot = client.snapshot(client.timestamp().await.unwrap());
-            snapshot.scan(KeyRange::new("etcd/k//many/db", "etcd/k//n"), 9999).await.unwrap();
+            snapshot.scan(KeyRange::prefix("wide/db/"), 9999).await.unwrap();
             etcd.call("kv/range", with_prefix("/many/z")).await;
-            shows(cluster, "scan", "/many/tikv", "read").await?;
-            shows(cluster, "scan", "/many/db", "read").await?;
+            shows(cluster, "scan", "wide/by-tikv", "read").await?;
+            shows(cluster, "scan", "wide/db/", "read").await?;
             shows(cluster, "etcd_range", "/many/z", "store").await?;
             shows(cluster, "scan", "/many/z", "read").await
         })
