@@ -32,7 +32,8 @@ ln -s ../trial.service "$root/etc/systemd/system/multi-user.target.wants"
 ln -s /dev/null "$root/etc/systemd/system/serial-getty@ttyS0.service"
 mke2fs -q -t ext4 -d "$root" "$work/disk" 16G >/dev/null
 
-timeout $LONGEST_SECONDS qemu-system-x86_64 -accel kvm -accel tcg -cpu max -m 2G -nic none -display none -serial stdio \
+# Without KVM: inside another virtual machine it may open, and then stop the guest at an instruction that it lacks.
+timeout $LONGEST_SECONDS qemu-system-x86_64 -accel tcg -cpu max -m 2G -nic none -display none -serial stdio \
     -drive "file=$work/disk,format=raw,if=virtio" -kernel "$root"/boot/vmlinuz-* -initrd "$root"/boot/initrd.img-* \
     -append 'root=/dev/vda rw console=ttyS0 quiet' </dev/null | sed -u 's,\r,,g' | tee "$work/said"
 grep -qx '== all steps have passed' "$work/said" || refuse 'a step has failed'

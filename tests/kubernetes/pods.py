@@ -179,7 +179,9 @@ def main() -> None:
     for words in [*commands, "role grant shop readwrite --prefix shop/", "role grant shop readwrite --etcd --prefix shop/", "user add shop --role shop"]:
         pods[0].ctl(words)
     until("all pods are ready", lambda: all(pod.passes("readinessProbe") for pod in pods))
-    assert "zone=b" in pods[1].ctl("store 2")
+    # The ids of the stores do not follow the numbers of the pods.
+    store = next(row.split()[0] for row in pods[1].ctl("store").splitlines() if SERVERS[1] in row)
+    assert "zone=b" in pods[1].ctl(f"store {store}")
 
     def ask(user: str, *words: str) -> str:
         command = [*client.inside, PROGRAM, "ctl", f"--certs-dir=certs/{user}", "--pd=" + ",".join(f"{name}:20160" for name in SERVERS), *words]
