@@ -56,16 +56,12 @@ fn require(simulation: &mut Simulation, jobs: impl IntoIterator<Item = Job>) -> 
 
 fn await_jobs(simulation: &mut Simulation, what: &str) -> Result<(), Wrong> {
     let deadline = simulation.world.now + LIVENESS_BOUND;
-    while simulation.clients.transactional.as_ref().is_some_and(|clients| !clients.are_idle()) {
+    while let Some(clients) = simulation.clients.transactional.as_ref().filter(|clients| !clients.are_idle()) {
         if simulation.world.now > deadline {
             let bound = LIVENESS_BOUND.as_secs();
-            let failing = transactions::with_state(&simulation.world, |state| {
-                format!("{:?} {}", state.failing, state.watchers.failing.as_deref().unwrap_or_default())
-            });
-            return Err(format!(
-                "liveness: not within {bound} simulated seconds: {what}: {}",
-                failing.unwrap_or_default()
-            ));
+            let watcher = transactions::with_state(&simulation.world, |state| state.watchers.failing.clone()).flatten();
+            let stuck = Vec::from_iter([clients.describe_busy()].into_iter().chain(watcher)).join(". ");
+            return Err(format!("liveness: not within {bound} simulated seconds: {what}: {stuck}"));
         }
         simulation.step()?;
     }

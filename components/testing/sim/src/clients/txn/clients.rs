@@ -6,10 +6,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use layer::{BoxFuture, Executor, Links, Reply};
 use mvcc::Mvcc;
+use parking_lot::Mutex;
 use runtime::clock::Clock;
 use txn::Oracle;
 use types::{Instant, RequestHeader, StoreId};
 
+use super::calls::CallLog;
 use super::user::User;
 use crate::chance::Dice;
 use crate::node::executor::Runner;
@@ -39,6 +41,9 @@ pub(crate) struct TxnClients {
 }
 
 struct Process {
+    /// The client's name in the report of a failed run.
+    name: String,
+    calls: Arc<Mutex<CallLog>>,
     runner: Runner,
     port: Arc<Port>,
     /// Whether its program runs. Tasks in the background may go on without it.
@@ -46,15 +51,16 @@ struct Process {
 }
 
 impl Process {
-    fn new(shared: &Arc<TxnRun>, dice: &mut Dice) -> Self {
+    fn new(name: String, shared: &Arc<TxnRun>, dice: &mut Dice) -> Self {
         let runner = Runner::new(shared.clock.clone(), Dice::fork(dice.number(), "tasks", 0));
         let port = Port::new(Arc::clone(shared), runner.executor.clone(), None, Dice::fork(dice.number(), "port", 0));
-        Self { runner, port, is_busy: Arc::default() }
+        Self { name, calls: Arc::default(), runner, port, is_busy: Arc::default() }
     }
 
     fn start<F: Future<Output = ()> + Send + 'static>(&self, dice: &mut Dice, program: impl FnOnce(Arc<User>) -> F) {
         if !self.is_busy.swap(true, Ordering::Relaxed) {
-            let program = program(User::new(Arc::clone(&self.port), Dice::fork(dice.number(), "user", 0)));
+            let dice = Dice::fork(dice.number(), "user", 0);
+            let program = program(User::new(Arc::clone(&self.port), Arc::clone(&self.calls), dice));
             let is_busy = Arc::clone(&self.is_busy);
             self.runner.executor.spawn(Box::pin(async move {
                 program.await;
@@ -74,13 +80,14 @@ impl TxnClients {
     pub(super) fn new(shared: Arc<TxnRun>, dice: Dice) -> Self {
         let count = shared.mix.clients;
         let mut clients = Self { shared, dice, workers: Vec::new(), others: Vec::new() };
-        (0..count).for_each(|_| clients.add_worker(Arc::new(|user| Box::pin(user.work()))));
+        (0..count).for_each(|_| clients.add_worker("transaction client", Arc::new(|user| Box::pin(user.work()))));
         clients
     }
 
     /// One more process. It starts with the other workers.
-    pub(super) fn add_worker(&mut self, program: Program) {
-        self.workers.push((Process::new(&self.shared, &mut self.dice), program));
+    pub(super) fn add_worker(&mut self, kind: &str, program: Program) {
+        let number = 1 + self.workers.iter().filter(|(process, _)| process.name.starts_with(kind)).count();
+        self.workers.push((Process::new(format!("{kind} {number}"), &self.shared, &mut self.dice), program));
     }
 
     /// Lets the idle workers look for jobs.
@@ -90,7 +97,7 @@ impl TxnClients {
 
     /// Runs a program once, in a process that neither dies nor stalls.
     pub(super) fn start_immune<F: Future<Output = ()> + Send + 'static>(&mut self, program: fn(Arc<User>) -> F) {
-        let process = Process::new(&self.shared, &mut self.dice);
+        let process = Process::new("client without faults".to_owned(), &self.shared, &mut self.dice);
         process.port.health.lock().is_immune = true;
         process.start(&mut self.dice, program);
         self.others.push(process);
@@ -98,7 +105,7 @@ impl TxnClients {
 
     /// A process without a program.
     pub(super) fn add(&mut self) -> Parts {
-        let process = Process::new(&self.shared, &mut self.dice);
+        let process = Process::new("client of a scene".to_owned(), &self.shared, &mut self.dice);
         let executor = process.runner.executor.clone();
         let port = Arc::clone(&process.port);
         self.others.push(process);
@@ -108,8 +115,17 @@ impl TxnClients {
     }
 
     pub(crate) fn are_idle(&self) -> bool {
+        self.busy().next().is_none()
+    }
+
+    /// Names each client whose program still runs, with its open calls and its last failure.
+    pub(crate) fn describe_busy(&self) -> String {
+        Vec::from_iter(self.busy().map(|process| format!("{} {}", process.name, process.calls.lock()))).join(". ")
+    }
+
+    fn busy(&self) -> impl Iterator<Item = &Process> {
         let workers = self.workers.iter().map(|(process, _)| process);
-        workers.chain(&self.others).all(|process| !process.is_busy.load(Ordering::Relaxed))
+        workers.chain(&self.others).filter(|process| process.is_busy.load(Ordering::Relaxed))
     }
 
     /// Lets every process go on. Returns when the next one wants to run again.
@@ -120,7 +136,7 @@ impl TxnClients {
             let mut wakes = process.run(now);
             if process.port.health.lock().is_dead {
                 self.shared.recorder.tell(0, "client dies", String::new());
-                *process = Process::new(&self.shared, &mut self.dice);
+                *process = Process::new(process.name.clone(), &self.shared, &mut self.dice);
                 process.start(&mut self.dice, &**program);
                 wakes = process.run(now);
             }

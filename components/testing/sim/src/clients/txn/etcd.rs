@@ -44,7 +44,7 @@ const ANY_MEMORY: Budget<'static> = &|_| Ok(());
 
 pub(super) fn add_to(clients: &mut TxnClients) {
     for place in 1..=PROCESSES {
-        clients.add_worker(Arc::new(move |user| work(user, place).boxed()));
+        clients.add_worker("etcd client", Arc::new(move |user| work(user, place).boxed()));
     }
 }
 
@@ -77,28 +77,28 @@ async fn work(user: Arc<User>, place: u64) {
     // Errors are part of a disturbed run.
     let task = |kind: u64| async move {
         while client.is_working() {
-            let call = match kind {
-                0 if client.user.one_in(3) => client.campaign().boxed(),
-                0 => client.lock().boxed(),
-                1 => client.list().boxed(),
-                2 if client.user.one_in(2) => client.burst().boxed(),
-                4 => client.session().boxed(),
-                _ => client.change().boxed(),
+            let (name, call) = match kind {
+                0 if client.user.one_in(3) => ("campaign", client.campaign().boxed()),
+                0 => ("lock", client.lock().boxed()),
+                1 => ("list", client.list().boxed()),
+                2 if client.user.one_in(2) => ("burst", client.burst().boxed()),
+                4 => ("session", client.session().boxed()),
+                _ => ("change", client.change().boxed()),
             };
-            client.user.or_give_up(call).await;
+            client.user.or_give_up(client.user.call(name, call).boxed()).await;
             client.user.rest(client.user.mix().rest.max(MOMENT)).await;
         }
     };
     let watcher = async {
         let mut starts = Vec::new();
         while client.is_working() {
-            let _ = client.watch(&mut starts).await;
+            let _ = client.user.call("watch", client.watch(&mut starts)).await;
             client.user.rest(MOMENT).await;
         }
     };
     join(join_all((0..5).map(task)), watcher).await;
     // After the faults the mutex must serve, whatever its callers have dropped.
-    while client.lock().await.is_err() {
+    while client.user.call("lock", client.lock()).await.is_err() {
         client.user.rest(10 * MOMENT).await;
     }
 }
@@ -292,7 +292,7 @@ impl Client {
     /// Waits for the lock. Then unlocks it, or proclaims a value and resigns. The key must lead at each answer.
     async fn own(&self, lease: i64) -> Result<(), Error> {
         let request = CampaignRequest { name: MUTEX.into(), lease, value: self.value() };
-        let won = self.front.enlist(request, None).await?.win().await?;
+        let won = self.user.call("win", self.front.enlist(request, None).await?.win()).await?;
         let key = won.leader.clone().unwrap_or_default().key;
         self.tell(EtcdEvent::Leads { key: key.clone(), revision: revision(won.header) });
         if self.user.one_in(2) {

@@ -87,7 +87,7 @@ impl Follower {
         user.client.host().sleep(longest).await;
         let generations = backup::list(&self.files).await.unwrap_or_default();
         for hold in generations.iter().rev().find_map(Generation::holds).into_iter().flatten() {
-            while user.client.remove_hold(&hold).await.is_err() {}
+            while user.call("remove a hold", user.client.remove_hold(&hold)).await.is_err() {}
         }
     }
 
@@ -97,7 +97,7 @@ impl Follower {
         let folder = Intercepted::new(self.files.clone(), mishaps);
         let cluster = ClusterAccess::new(Arc::new(Clock(Arc::clone(user))), Some(user.client.clone()));
         let run = Run { id: user.within(0, u64::MAX - 1), began_ms: 0 };
-        match backup::follow(&cluster, ClusterId(1), &folder, options, run).await {
+        match user.call("follow", backup::follow(&cluster, ClusterId(1), &folder, options, run)).await {
             Ok(_) => return true,
             Err(BackupError::Io { .. } | BackupError::NotServed(_) | BackupError::Refused(_)) => {}
             Err(error) => tell(user, BackupEvent::Fails(format!("the follower gives up: {error}"))),

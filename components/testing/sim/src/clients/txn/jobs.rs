@@ -84,16 +84,15 @@ impl User {
                 (state.required.pop_front(), state.is_working)
             };
             if let Some(job) = required {
-                while let Err(error) = self.require(job).await {
-                    state.lock().failing.insert(job, error.to_string());
+                while self.call(&format!("{job:?}"), self.require(job)).await.is_err() {
                     self.rest(RETRY_PAUSE).await;
                 }
-                state.lock().failing.remove(&job);
             } else if is_working {
                 self.rest(self.mix().rest).await;
-                _ = self.or_give_up(Box::pin(self.run(self.pick(&self.mix().jobs)))).await;
+                let job = self.pick(&self.mix().jobs);
+                _ = self.or_give_up(Box::pin(self.call(&format!("{job:?}"), self.run(job)))).await;
                 if self.one_in(4) {
-                    _ = self.or_give_up(Box::pin(self.count())).await;
+                    _ = self.or_give_up(Box::pin(self.call("count", self.count()))).await;
                 }
             } else {
                 return;

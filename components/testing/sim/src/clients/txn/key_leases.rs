@@ -24,7 +24,10 @@ const MOMENT: Duration = Duration::from_millis(20);
 
 pub(super) fn add_to(clients: &mut TxnClients) {
     for _ in 0..PROCESSES {
-        clients.add_worker(Arc::new(|user| Box::pin(Tenant { leases: key_leases(&user.client), user }.work())));
+        clients.add_worker(
+            "lease client",
+            Arc::new(|user| Box::pin(Tenant { leases: key_leases(&user.client), user }.work())),
+        );
     }
 }
 
@@ -39,7 +42,11 @@ impl Tenant {
         let tenant = &self;
         let task = |competes: bool| async move {
             while tenant.user.port.shared.state.lock().is_working {
-                let _ = if competes { tenant.compete().await } else { tenant.use_lease().await };
+                let _ = if competes {
+                    tenant.user.call("compete", tenant.compete()).await
+                } else {
+                    tenant.user.call("use a lease", tenant.use_lease()).await
+                };
                 tenant.user.rest(tenant.user.mix().rest.clamp(MOMENT, 5 * MOMENT)).await;
             }
         };

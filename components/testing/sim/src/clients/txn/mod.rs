@@ -11,6 +11,7 @@
 
 mod attempt;
 mod bodies;
+mod calls;
 pub(crate) mod clients;
 mod etcd;
 pub(crate) mod follower;
@@ -49,14 +50,14 @@ impl Clients {
         let mix = if settings.feature == Some(Feature::Replicas) { mix.with_replicas() } else { mix };
         self.add_mix(world, mix, dice);
         if let (Some(Feature::Backups), Some(clients)) = (settings.feature, &mut self.transactional) {
-            clients.add_worker(follower::program(&mut Dice::fork(settings.seed, "follower", 0)));
+            clients.add_worker("log backup", follower::program(&mut Dice::fork(settings.seed, "follower", 0)));
         }
         if settings.feature == Some(Feature::Etcd) {
             self.transactional.iter_mut().for_each(etcd::add_to);
         }
         if let (Some(Feature::Watches), Some(clients)) = (settings.feature, &mut self.transactional) {
             let mut dice = Dice::fork(settings.seed, "watchers", 0);
-            (0..dice.within(1, 4)).for_each(|_| clients.add_worker(watcher::program()));
+            (0..dice.within(1, 4)).for_each(|_| clients.add_worker("watcher", watcher::program()));
             transactions::with_state(world, |state| {
                 state.watchers.journal_bounds = draw_journal_bounds(&mut dice);
                 state.watchers.shuffles_jobs = true;

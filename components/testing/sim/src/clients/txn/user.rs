@@ -1,5 +1,6 @@
 //! The program in one client's process.
 
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use layer::{BoxFuture, Host, unless};
 use parking_lot::Mutex;
 use types::Instant;
 
+use super::calls::{CallLog, OpenCall};
 use crate::chance::Dice;
 use crate::check::txn::value_of;
 use crate::node::txn::mix::{Job, Mix};
@@ -17,14 +19,15 @@ use crate::node::txn::port::Port;
 pub(super) struct User {
     pub(crate) port: Arc<Port>,
     pub(super) client: txn::Client,
+    calls: Arc<Mutex<CallLog>>,
     dice: Mutex<Dice>,
 }
 
 impl User {
-    pub(super) fn new(port: Arc<Port>, dice: Dice) -> Arc<Self> {
+    pub(super) fn new(port: Arc<Port>, calls: Arc<Mutex<CallLog>>, dice: Dice) -> Arc<Self> {
         let host = Host::new(Arc::clone(&port.executor), port.clone());
         let client = txn::Client::new(host, port.clone()).with_timeout(port.shared.mix.timeout);
-        Arc::new(Self { port, client, dice: Mutex::new(dice) })
+        Arc::new(Self { port, client, calls, dice: Mutex::new(dice) })
     }
 
     pub(super) fn mix(&self) -> &Mix {
@@ -63,6 +66,16 @@ impl User {
     /// Sleeps for any time up to `longest`.
     pub(super) async fn rest(&self, longest: Duration) {
         self.client.host().sleep(Duration::from_micros(self.within(0, longest.as_micros() as u64))).await;
+    }
+
+    /// Runs a call under a name. If the client never ends its job, the run's failure has that name.
+    pub(super) async fn call<T, E: Display>(
+        &self,
+        name: &str,
+        call: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, E> {
+        let open = OpenCall::begin(&self.calls, name.to_owned(), self.client.host().now());
+        call.await.inspect_err(|error| open.fail(error))
     }
 
     /// Now and then drops a call at any point, as a caller with a deadline does.

@@ -84,13 +84,13 @@ impl Watcher {
             if self.user.one_in(8) {
                 self.disk.lock().cursors.clear();
             }
-            let ended = self.follow_for_a_while().await;
+            let ended = self.user.call("follow", self.follow_for_a_while()).await;
             self.recover(ended.err()).await;
             if self.user.one_in(8) {
                 self.rest(self.user.mix().gc.life_time * 4).await;
             }
         }
-        while let Err(error) = self.catch_up().await {
+        while let Err(error) = self.user.call("catch up", self.catch_up()).await {
             self.recover(Some(error)).await;
         }
     }

@@ -46,8 +46,6 @@ pub(crate) struct State {
     pub(crate) reapers: BTreeMap<StoreId, LeaseMetrics>,
     /// Jobs that are repeated until they succeed.
     pub(crate) required: VecDeque<Job>,
-    /// The required jobs that have not succeeded yet, each with its last error.
-    pub(crate) failing: BTreeMap<Job, String>,
     /// Transactions with writes that were acknowledged.
     pub(crate) commits: u64,
     /// How many commands with tickets the clients have sent, and how many seals.
