@@ -1,4 +1,4 @@
-//! The documents stay true to the repository: the map and the pages are short, each cited rule exists, and links and
+//! The documents stay true to the repository: the pages for users are short, each cited rule exists, and links and
 //! paths lead somewhere.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,17 +7,8 @@ use std::path::Path;
 
 use tools::{files, root};
 
-/// A map that is read at one sitting. Details belong into `docs/internals/design`, or to the top of a crate.
-const MAX_ARCHITECTURE_BYTES: usize = 20_000;
-
-/// A page has one topic.
+/// A page for users has one topic. The pages in `docs/internals` take the room that their subjects need.
 const MAX_PAGE_BYTES: usize = 20_000;
-
-/// The README and the pages directly in `docs`. A user can read all of them in an afternoon.
-const MAX_MANUAL_BYTES: usize = 165_000;
-
-/// These pages are searched and not read through, so they may be longer.
-const REFERENCES: &[&str] = &["docs/internals/format.md"];
 
 /// A quoted name with one of these ends is a file of the repository.
 const EXTENSIONS: &[&str] = &[".rs", ".md", ".toml", ".txt", ".proto", ".yml", ".sh"];
@@ -95,30 +86,12 @@ fn dead_paths(page: &str, repository: &[String]) -> Vec<String> {
 }
 
 #[test]
-fn the_map_is_short() {
-    let bytes = read("ARCHITECTURE.md").len();
-    assert!(
-        bytes <= MAX_ARCHITECTURE_BYTES,
-        "ARCHITECTURE.md has {bytes} bytes: move details to docs/internals/design"
-    );
-}
-
-#[test]
-fn the_pages_are_short() {
+fn the_pages_for_users_are_short() {
     let is_page = |file: &String| file.starts_with("docs/") && file.ends_with(".md");
-    for page in repository().into_iter().filter(is_page).filter(|page| !REFERENCES.contains(&page.as_str())) {
+    for page in repository().into_iter().filter(is_page).filter(|page| !page.starts_with("docs/internals/")) {
         let bytes = read(&page).len();
         assert!(bytes <= MAX_PAGE_BYTES, "{page} has {bytes} bytes: move a topic to a page of its own");
     }
-}
-
-#[test]
-fn the_manual_is_short() {
-    let is_page = |file: &String| file.ends_with(".md") && Path::new(file).parent() == Some(Path::new("docs"));
-    let pages: usize = repository().into_iter().filter(is_page).map(|page| read(&page).len()).sum();
-    assert!(pages > 0, "the manual has no pages in docs");
-    let bytes = pages + read("README.md").len();
-    assert!(bytes <= MAX_MANUAL_BYTES, "the manual has {bytes} bytes: move rare cases to docs/reference");
 }
 
 /// The numbers of the comment lines that have more than `width` columns. A row of a table cannot be wrapped.

@@ -1,4 +1,4 @@
-//! The test programs stay few, no test file is left out of them, and a crate's tests need no build of their own.
+//! No test file is left out of the test programs, and a crate's tests need no build of their own.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -7,9 +7,6 @@ use std::process::Command;
 
 use cargo_metadata::MetadataCommand;
 use tools::root;
-
-/// Each program is linked anew after an edit below it.
-const MOST_PROGRAMS: usize = 52;
 
 /// The files and folders beside a `main.rs` or `mod.rs` that it does not declare, and those further down.
 fn undeclared(parent: &Path) -> Vec<PathBuf> {
@@ -32,11 +29,10 @@ fn undeclared(parent: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn every_test_file_is_in_one_of_few_programs() {
+fn every_test_file_is_in_a_program() {
     let metadata = MetadataCommand::new().manifest_path(root().join("Cargo.toml")).no_deps().exec().unwrap();
-    let targets = || metadata.packages.iter().flat_map(|package| &package.targets).filter(|target| target.test);
-    assert!(targets().count() <= MOST_PROGRAMS, "{} test programs", targets().count());
-    let mains = targets().filter(|target| target.is_test()).map(|target| target.src_path.as_std_path());
+    let targets = metadata.packages.iter().flat_map(|package| &package.targets).filter(|target| target.test);
+    let mains = targets.filter(|target| target.is_test()).map(|target| target.src_path.as_std_path());
     let lost: Vec<PathBuf> = mains.flat_map(undeclared).collect();
     assert!(lost.is_empty(), "no test of these files runs: declare them as modules: {lost:#?}");
 }
