@@ -38,6 +38,15 @@ pub enum StoreError {
         /// What was expected and what was found.
         cause: String,
     },
+    /// The store has lost the folder of one of its engines, or the disk of that folder is not mounted (D14).
+    #[error(
+        "{cause}: mount the disk of that folder, or put the folder back, and start again. If the folder is lost for good, \
+         keep the rest of the data directory, and replace the store as after a lost disk"
+    )]
+    MissingFolder {
+        /// Which folder is empty, and what shows that the store has used it.
+        cause: String,
+    },
     /// A call about the system region was refused. The store goes on.
     #[error("{cause}")]
     SystemRegion {
@@ -103,6 +112,7 @@ impl StoreError {
             Self::SystemRegion { .. } => ErrorCode("RY-STORE-007"),
             Self::Banned { .. } => ErrorCode("RY-STORE-008"),
             Self::WentBack { .. } => ErrorCode("RY-STORE-009"),
+            Self::MissingFolder { .. } => ErrorCode("RY-STORE-010"),
         }
     }
 }

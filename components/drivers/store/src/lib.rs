@@ -79,7 +79,9 @@ mod snapshots;
 pub mod split;
 mod upkeep;
 
-pub use bootstrap::{bootstrap, bootstrap_holding, bootstrap_system, bootstrapped, layout, stored_membership_list};
+pub use bootstrap::{
+    bootstrap, bootstrap_holding, bootstrap_system, bootstrapped, check_state_engine, layout, stored_membership_list,
+};
 pub use config::{ReadConfig, SnapshotConfig, SplitConfig, StoreConfig};
 pub use disk::{DiskStatus, make_room};
 pub use drive::threads::{self, RunningStore, StopProgress};

@@ -31,7 +31,8 @@ pub fn open(
 /// raw keys.
 ///
 /// # Errors
-/// `Locked` when another process has them open; the engines' own otherwise.
+/// `Locked` when another process has them open; `MissingFolder` when only one of the engines is there; the engines' own
+/// otherwise.
 pub fn open_for(
     kind_if_new: ClusterKind,
     wants_expiry: bool,
@@ -40,6 +41,11 @@ pub fn open_for(
     state: &StateEngineConfig,
     logger: &Logger,
 ) -> Result<Engines, StoreError> {
+    // A first start makes the log engine before the state engine. So a state engine alone has lost its log, also if it
+    // holds no key yet: a young store has all its data in the log (D14).
+    if !engine_rocks::is_empty(&data_dir.join("state")) {
+        require_folder(data_dir, "log")?;
+    }
     let disk = DataDisk::open(data_dir)?;
     store::make_room(&disk, logger);
     let disk_bytes = disk.space().map_or(u64::MAX, |space| space.capacity);
@@ -49,7 +55,11 @@ pub fn open_for(
     let log = LogEngineConfig { holds_compactions, ..log.for_disk(disk_bytes) };
     let log = RocksLogEngine::open(&data_dir.join("log"), &log, logger.clone())?;
     engine::fail_point!("engines-log-opened");
-    let kind = log.ident()?.map_or(kind_if_new, |ident| ident.kind);
+    let ident = log.ident()?;
+    if ident.is_some() {
+        require_folder(data_dir, "state")?;
+    }
+    let kind = ident.map_or(kind_if_new, |ident| ident.kind);
     let has_layer = matches!(kind, ClusterKind::Layer(_));
     if wants_expiry && has_layer {
         warn!(logger, "TTL is for raw keys, and this cluster has none: remove storage.enable-ttl");
@@ -62,6 +72,20 @@ pub fn open_for(
     let state = RocksStateEngine::open_for(keys, &data_dir.join("state"), &state.for_disk(disk_bytes), logger.clone())?;
     let files = Directory::open(&data_dir.join("snapshots"))?;
     Ok(Engines { log: Arc::new(log), state: Arc::new(state), files: Arc::new(files), disk: Arc::new(disk) })
+}
+
+/// Checks that a data directory has the engine in the folder `name`, for a caller who knows that the engine was made.
+/// Changes nothing.
+///
+/// # Errors
+/// `MissingFolder`.
+pub fn require_folder(data_dir: &Path, name: &str) -> Result<(), StoreError> {
+    let folder = data_dir.join(name);
+    if engine_rocks::is_empty(&folder) {
+        let cause = format!("{} is empty or missing, but the store has used it before", folder.display());
+        return Err(StoreError::MissingFolder { cause });
+    }
+    Ok(())
 }
 
 #[cfg(test)]

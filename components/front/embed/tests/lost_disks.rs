@@ -261,3 +261,19 @@ fn a_member_on_an_old_copy_of_its_directory_stops_for_good() {
     members.stores.clear();
     assert!(refusal(&members).contains("has gone back"), "no other member is needed any more");
 }
+
+#[test]
+fn a_young_member_without_the_disk_of_one_engine_is_refused_and_has_its_keys_afterwards() {
+    let data = TempDir::new().unwrap();
+    let (dir, away) = (data.path().join("store"), data.path().join("away"));
+    let open = || Store::open(Config::new(ONE, &dir, Arc::new(LocalNetwork::new())).members([ONE]).first_start(true));
+    put(&open().unwrap(), "early");
+    for name in ["log", "state"] {
+        std::fs::rename(dir.join(name), &away).unwrap();
+        let error = open().err().unwrap();
+        assert_eq!(error.code(), ErrorCode("RY-STORE-010"), "{error}");
+        assert!(!dir.join(name).exists());
+        std::fs::rename(&away, dir.join(name)).unwrap();
+    }
+    assert!(get(&open().unwrap(), "early"));
+}

@@ -43,5 +43,6 @@ pub use config::{Compression, ConfigError, LogEngineConfig, StateEngineConfig};
 pub use format::{LOG_ENGINE_FORMAT, STATE_ENGINE_FORMAT};
 pub use in_use::is_locked;
 pub use log::RocksLogEngine;
+pub use manifest::is_empty;
 pub use open_files::raise_limit as raise_open_files_limit;
 pub use state::{Keys, RocksStateEngine};

@@ -23,14 +23,34 @@ pub fn bootstrapped(engines: &Engines) -> Result<Option<StoreIdent>, StoreError>
     Ok(engines.log.ident()?)
 }
 
+/// Checks that the state engine belongs to the store whose identity the log engine has.
+///
+/// # Errors
+/// [`StoreError::MissingFolder`] if the state engine is empty, [`StoreError::Ident`] if it is that of another store,
+/// and the engine's own.
+pub fn check_state_engine(engines: &Engines, ident: StoreIdent) -> Result<(), StoreError> {
+    let name =
+        |ident: StoreIdent| format!("store {} of cluster {} (instance {})", ident.store, ident.cluster, ident.instance);
+    match meta::read_ident(&*engines.state)? {
+        Some(copy) if copy == ident.copy_for_state() => Ok(()),
+        Some(copy) => Err(StoreError::Ident {
+            cause: format!("the log directory belongs to {}, the state directory to {}", name(ident), name(copy)),
+        }),
+        None => Err(StoreError::MissingFolder {
+            cause: format!("the state directory is empty, but the log directory holds {}", name(ident)),
+        }),
+    }
+}
+
 /// Gives an empty store its identity and its first regions; each region must have a peer on this store.
 ///
 /// `ident.instance` must be drawn at random for this call. Durable when it returns. Crashing in it leaves a store that
 /// is not bootstrapped; calling it again is then right, also with other regions.
 ///
 /// # Errors
-/// [`StoreError::Ident`] when the store is bootstrapped already, or when its state engine holds data that no bootstrap
-/// left: then the log directory is missing, and starting anew would forget what the store had promised.
+/// [`StoreError::Ident`] when the store is bootstrapped already. [`StoreError::MissingFolder`] when its state engine
+/// holds data that no bootstrap left: then the log directory is missing, and starting anew would forget what the store
+/// had promised.
 pub fn bootstrap(engines: &Engines, ident: StoreIdent, regions: &[RegionDescriptor]) -> Result<(), StoreError> {
     make(engines, ident, regions, Content::Nothing)
 }
@@ -142,7 +162,7 @@ fn own_peers(store: StoreId, regions: &[RegionDescriptor]) -> Result<Vec<PeerId>
 /// Without an ident in L, S may hold nothing but what an interrupted bootstrap left: regions that have applied nothing,
 /// and where regions begin with data, data.
 fn refuse_foreign_state(engines: &Engines, with_data: bool) -> Result<(), StoreError> {
-    let used = |cause: String| Err(StoreError::Ident { cause });
+    let used = |cause: String| Err(StoreError::MissingFolder { cause });
     for region in meta::read_regions(&*engines.state)? {
         if region.apply_state != ApplyState::BORN {
             let id = region.descriptor.id;

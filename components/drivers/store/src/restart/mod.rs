@@ -139,11 +139,8 @@ fn adopt<'a>(
 fn read_ident(engines: &Engines) -> Result<StoreIdent, StoreError> {
     let cause = "the data directory holds no store: bootstrap it first".to_owned();
     let ident = engines.log.ident()?.ok_or(StoreError::Ident { cause })?;
-    let copy = meta::read_ident(&*engines.state)?;
-    if copy == Some(ident.copy_for_state()) {
-        return Ok(ident);
-    }
-    Err(StoreError::Ident { cause: format!("the log directory belongs to {ident:?}, the state directory to {copy:?}") })
+    crate::check_state_engine(engines, ident)?;
+    Ok(ident)
 }
 
 fn check_overlaps(regions: &[Restored]) -> Result<(), StoreError> {

@@ -4,6 +4,7 @@ use std::io;
 use std::net::ToSocketAddrs;
 use std::path::Path;
 
+use embed::engines::require_folder;
 use metadata::PolicyRecord;
 use net::Security;
 use observe::discard_logger;
@@ -13,8 +14,8 @@ use rustix::fs::{Access, access};
 use super::listen::listen;
 use super::runtime::NodeRuntime;
 use crate::config::Config;
-use crate::data_dir::copy;
 use crate::data_dir::role::{NodeRole, is_claimed};
+use crate::data_dir::{copy, damaged, intent};
 use crate::error::NodeError;
 
 /// The directory and the addresses of a role, from its section of the configuration.
@@ -63,7 +64,8 @@ pub fn start(config: &Config, role: NodeRole) -> Vec<NodeError> {
     let security = config.security.open(advertised, &discard_logger());
     // Certificates that cannot be read are one problem, and not also a port without TLS.
     let usable = security.clone().unwrap_or_default();
-    let data = self::data_dir(data_dir, role).and_then(|()| match policy(&Place::of(config, role), &usable) {
+    let data = self::data_dir(data_dir, role).and_then(|()| engines(data_dir, role));
+    let data = data.and_then(|()| match policy(&Place::of(config, role), &usable) {
         Err(NodeError::OpenPorts) if security.is_err() => Ok(()),
         policy => policy.map(drop),
     });
@@ -99,6 +101,22 @@ pub(super) fn data_dir(path: &Path, role: NodeRole) -> Result<(), NodeError> {
     may_write_in(there).map_err(|source| NodeError::DataDir { data_dir: path.display().to_string(), source })?;
     is_claimed(path, role)?;
     copy::read(path).map_or(Ok(()), |proof| Err(NodeError::Copy { data_dir: path.display().to_string(), proof }))
+}
+
+/// Checks that a data directory still has both engines, if an earlier start has made them. A start without a disk of
+/// theirs would otherwise begin as a new store, or as a new and empty cluster (D14).
+///
+/// # Errors
+/// `Store`, `Role`, `Intent`.
+pub(super) fn engines(data_dir: &Path, role: NodeRole) -> Result<(), NodeError> {
+    // The file ROLE is written after both engines are made. Only a rebuild takes them away again, and it leaves the
+    // intent of the new store.
+    let is_rebuilt = damaged::has_begun(data_dir) || intent::read(data_dir)?.is_some();
+    if is_claimed(data_dir, role)? && !is_rebuilt {
+        require_folder(data_dir, "log")?;
+        require_folder(data_dir, "state")?;
+    }
+    Ok(())
 }
 
 /// Reads the store's copy of the policy. With rights on, the other stores must take its certificate for a store (J2).

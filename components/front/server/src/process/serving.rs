@@ -117,7 +117,8 @@ pub(super) fn claim_engines(
     logger: &Logger,
 ) -> Result<Engines, NodeError> {
     let data_dir = Place::of(config, role).data_dir;
-    // First: the engines keep as many tables open as the limit allows.
+    check::engines(data_dir, role)?;
+    // Before the engines open: they keep as many tables open as the limit allows.
     engine_rocks::raise_open_files_limit();
     let wants_expiry = role == NodeRole::Store && config.storage.enable_ttl;
     let engines = embed::engines::open_for(
@@ -128,7 +129,12 @@ pub(super) fn claim_engines(
         &config.state_engine,
         logger,
     )?;
-    claim(data_dir, role, store::bootstrapped(&engines)?.is_some())?;
+    let ident = store::bootstrapped(&engines)?;
+    if let Some(ident) = ident {
+        // The store checks this too, but only after the server has told the cluster that this store is back.
+        store::check_state_engine(&engines, ident)?;
+    }
+    claim(data_dir, role, ident.is_some())?;
     fail_point!("role-claimed");
     Ok(engines)
 }

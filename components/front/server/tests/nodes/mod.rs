@@ -3,6 +3,7 @@
 mod cluster;
 mod forwarding;
 mod health;
+mod missing_folders;
 mod moves;
 mod read_only;
 mod restarts;

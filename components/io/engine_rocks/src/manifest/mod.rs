@@ -107,6 +107,15 @@ fn current(directory: &Path) -> io::Result<Option<(u64, PathBuf)>> {
     Ok(name.and_then(|name| Some((name.strip_prefix("MANIFEST-")?.parse().ok()?, directory.join(name)))))
 }
 
+/// Whether a directory is missing, or holds no part of a database, as a mount point without its disk does. A directory
+/// that cannot be read is not empty: the engine's own start reports that error.
+pub fn is_empty(directory: &Path) -> bool {
+    match is_made(directory) {
+        Ok(is_made) => !is_made && matches!(directory.join(CURRENT).try_exists(), Ok(false)),
+        Err(error) => error.kind() == ErrorKind::NotFound,
+    }
+}
+
 /// Whether a database was ever opened to its end here. RocksDB notes its options last, when there are a manifest and a
 /// log.
 pub(crate) fn is_made(directory: &Path) -> io::Result<bool> {
