@@ -11,7 +11,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use etcd::{Candidate, Error};
 use futures::future::{BoxFuture, FutureExt, ready, select};
-use futures::stream::{self, BoxStream, StreamExt};
+use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use layer::slow::{Phase, during};
 use observe::Label;
 use observe::metrics::etcd::{EtcdCall, EtcdFailure};
@@ -23,6 +23,7 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use super::auth::Auth;
+use super::backlog::Backlog;
 use super::json::ToJson;
 use super::member::Member;
 use super::memory::Pool;
@@ -35,7 +36,7 @@ use super::wire::{Messages, Wire, status};
 use crate::access::{Access, claim_connection};
 use crate::activity::{Activity, Report, Source};
 use crate::kv::{Entry, Outgoing, Reservation, Reservations, SharedBounds};
-use crate::port::own_task;
+use crate::port::{ReceivedBytes, own_task};
 
 /// A message may be so much larger than the largest write. Such a write then gets etcd's own error.
 const SPARE_BYTES: usize = 512 << 10;
@@ -357,33 +358,43 @@ fn answer(
     response.map(move |response| response.unwrap_or_else(|status| wire.refusal(status))).boxed()
 }
 
-/// The messages of a stream, up to the first error.
-fn streamed(service: &Service, wire: Wire, request: Request) -> BoxStream<'static, Result<Bytes, Status>> {
+/// Returns the messages of a stream, up to the first error. Each message comes with the position of its end in the body.
+fn streamed(service: &Service, wire: Wire, request: Request) -> BoxStream<'static, Result<(Bytes, u64), Status>> {
     let messages = service.messages(wire, request.into_body(), MAX_STREAMED_BYTES);
-    stream::try_unfold(messages, async |mut messages| Ok(messages.next().await?.map(|message| (message, messages))))
-        .boxed()
+    stream::try_unfold(messages, async |mut messages| {
+        Ok(messages.next().await?.map(|message| ((message, messages.position()), messages)))
+    })
+    .boxed()
 }
 
 fn keep_alive(service: Arc<Service>, mut caller: Caller, request: Request) -> BoxFuture<'static, Response> {
     let Caller { wire, requires_leader, .. } = caller;
     let revoked = revocation(caller.access.clone(), |check| check.need(Need::Writer));
     let shared = Arc::clone(&service);
-    let messages = streamed(&service, wire, request);
-    let renew = move |message: Result<Bytes, Status>| {
-        let service = Arc::clone(&shared);
-        caller.access.refresh();
-        let caller = caller.clone();
-        // A task, because a renewal must end and give its ticket back also when its client reads no answers.
-        let renewal = tokio::spawn(async move {
-            let _place = service.renewals.enter(caller.access.rights()).await;
-            let (answer, _) =
-                service.serve::<pb::LeaseKeepAliveRequest, _>(caller, message?, encoded::<_, true>).await?;
-            Ok::<_, Status>(answer)
-        });
-        renewal.map(|ended| ended.unwrap_or_else(|_| Err(status(&Error::Timeout))))
-    };
-    // The answers keep the order of the requests, and so does the error for a request without sense.
-    respond(wire, service.until_dismissal(requires_leader, revoked, messages.map(renew).buffered(MAX_RENEWALS).boxed()))
+    let received = request.extensions().get::<ReceivedBytes>().cloned();
+    let mut backlog = Backlog::new();
+    let renewals = streamed(&service, wire, request).map_ok(move |(message, position)| {
+        let received = || received.as_ref().map_or(0, ReceivedBytes::count);
+        backlog.renewal(message, position, received, |message| {
+            caller.access.refresh();
+            renew(Arc::clone(&shared), caller.clone(), message).shared()
+        })
+    });
+    // The answers keep the order of the requests, and so does the error for a malformed request.
+    let answers = renewals.map(|renewal| async move { renewal?.await }).buffered(MAX_RENEWALS);
+    respond(wire, service.until_dismissal(requires_leader, revoked, answers.boxed()))
+}
+
+/// Begins the renewal for one keep-alive, and returns its encoded answer.
+fn renew(service: Arc<Service>, caller: Caller, message: Bytes) -> impl Future<Output = Result<Bytes, Status>> {
+    // The renewal has a task of its own, because it must end and free its place in the server's bounds also when its
+    // client reads no answers.
+    let renewal = tokio::spawn(async move {
+        let _place = service.renewals.enter(caller.access.rights()).await;
+        let (answer, _) = service.serve::<pb::LeaseKeepAliveRequest, _>(caller, message, encoded::<_, true>).await?;
+        Ok(answer)
+    });
+    renewal.map(|ended| ended.unwrap_or_else(|_| Err(status(&Error::Timeout))))
 }
 
 fn watch(service: Arc<Service>, caller: Caller, request: Request) -> BoxFuture<'static, Response> {
@@ -393,7 +404,7 @@ fn watch(service: Arc<Service>, caller: Caller, request: Request) -> BoxFuture<'
     let (failure, failed) = futures::channel::oneshot::channel();
     let failure = Mutex::new(Some(failure));
     let requests = streamed(&service, wire, request).filter_map(move |message| {
-        let request = message.and_then(|message| wire.decode::<pb::WatchRequest>(message));
+        let request = message.and_then(|(message, _)| wire.decode::<pb::WatchRequest>(message));
         ready(request.map_err(|status| failure.lock().take().map(|failure| failure.send(status))).ok())
     });
     let stream = service.member.front.watch(requests.boxed(), requires_leader).judged(Box::new(access.clone()));

@@ -12,6 +12,7 @@
 //! `calls`, `routes`.
 
 mod auth;
+mod backlog;
 mod calls;
 pub mod json;
 mod logins;

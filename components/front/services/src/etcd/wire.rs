@@ -183,6 +183,8 @@ pub(super) struct Messages {
     wire: Wire,
     body: BodyDataStream,
     buffer: BytesMut,
+    /// All bytes that have come from the body.
+    read_bytes: u64,
     max_bytes: usize,
     /// The buffer's part of the memory for unfinished messages.
     held: Held,
@@ -190,7 +192,12 @@ pub(super) struct Messages {
 
 impl Messages {
     pub(super) fn new(wire: Wire, body: Body, max_bytes: usize, held: Held) -> Self {
-        Self { wire, body: body.into_data_stream(), buffer: BytesMut::new(), max_bytes, held }
+        Self { wire, body: body.into_data_stream(), buffer: BytesMut::new(), read_bytes: 0, max_bytes, held }
+    }
+
+    /// Returns the number of the body's bytes up to the end of the last message.
+    pub(super) fn position(&self) -> u64 {
+        self.read_bytes - self.buffer.len() as u64
     }
 
     /// `None` at the end of the body.
@@ -213,7 +220,11 @@ impl Messages {
                 timeout(STALL_TIMEOUT, self.body.next()).await.map_err(stalled)?
             };
             match piece {
-                Some(piece) => self.buffer.put(piece.map_err(|error| Status::cancelled(error.to_string()))?),
+                Some(piece) => {
+                    let piece = piece.map_err(|error| Status::cancelled(error.to_string()))?;
+                    self.read_bytes += piece.len() as u64;
+                    self.buffer.put(piece);
+                }
                 None if self.buffer.is_empty() => return Ok(None),
                 None => return self.rest(),
             }

@@ -11,10 +11,10 @@ use std::task::{Context, Poll, ready};
 
 use axum::http::uri::Authority;
 use bytes::{Buf, BytesMut};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-const HEAD_BYTES: usize = 9;
+pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+pub(super) const HEAD_BYTES: usize = 9;
 /// The server refuses larger frames.
 const MAX_FRAME_BYTES: usize = 16 << 10;
 const HEADERS: u8 = 1;
@@ -66,6 +66,19 @@ impl<C> AnyAuthority<C> {
             }
         }
         Some((HEAD_BYTES + length) as u64)
+    }
+}
+
+impl<C: AsyncRead + Unpin> AnyAuthority<C> {
+    /// Reads the first bytes of the connection, until they tell whether the client speaks HTTP/2. Later reads still get
+    /// these bytes.
+    pub(super) async fn is_http2(&mut self) -> io::Result<bool> {
+        while self.buffer.len() < PREFACE.len() && PREFACE.starts_with(&self.buffer) {
+            if self.connection.read_buf(&mut self.buffer).await? == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+        }
+        Ok(self.buffer.starts_with(PREFACE))
     }
 }
 
@@ -184,35 +197,12 @@ impl<C: AsyncRead + Unpin> AsyncRead for AnyAuthority<C> {
 }
 
 impl<C: AsyncWrite + Unpin> AsyncWrite for AnyAuthority<C> {
-    fn poll_write(mut self: Pin<&mut Self>, task: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.connection).poll_write(task, bytes)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        task: &mut Context<'_>,
-        buffers: &[io::IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.connection).poll_write_vectored(task, buffers)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.connection.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.connection).poll_flush(task)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.connection).poll_shutdown(task)
-    }
+    pass_writes_to!(connection);
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use tokio::io::AsyncReadExt;
     use types::seed::Rng;
 
     use super::*;

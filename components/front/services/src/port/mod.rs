@@ -6,13 +6,42 @@
 //!
 //! Reading order: `authority`, `deadline`, `tasks`, and this file.
 
+/// The methods of an `AsyncWrite` that gives all writes to one of its fields.
+macro_rules! pass_writes_to {
+    ($field:ident) => {
+        fn poll_write(mut self: Pin<&mut Self>, task: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+            Pin::new(&mut self.$field).poll_write(task, bytes)
+        }
+
+        fn poll_write_vectored(
+            mut self: Pin<&mut Self>,
+            task: &mut Context<'_>,
+            buffers: &[io::IoSlice<'_>],
+        ) -> Poll<io::Result<usize>> {
+            Pin::new(&mut self.$field).poll_write_vectored(task, buffers)
+        }
+
+        fn is_write_vectored(&self) -> bool {
+            self.$field.is_write_vectored()
+        }
+
+        fn poll_flush(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {
+            Pin::new(&mut self.$field).poll_flush(task)
+        }
+
+        fn poll_shutdown(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {
+            Pin::new(&mut self.$field).poll_shutdown(task)
+        }
+    };
+}
+
 mod authority;
 mod deadline;
+mod http2;
 mod tasks;
 #[cfg(test)]
 mod tests;
 
-use std::convert::Infallible;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
@@ -25,9 +54,9 @@ use axum::response::Response;
 use futures::future::{BoxFuture, Either, FutureExt, select};
 use futures::stream::{BoxStream, TryStreamExt};
 use hyper::body::Incoming;
+use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use hyper_util::server::conn::auto::Builder;
 use net::{Connection, limits};
 use tokio::sync::watch;
 use tonic::codegen::Service;
@@ -35,7 +64,7 @@ use tonic::service::Routes;
 use tonic::transport::server::Connected;
 
 use self::authority::AnyAuthority;
-use self::tasks::Calls;
+pub(crate) use self::http2::ReceivedBytes;
 pub(crate) use self::tasks::own_task;
 
 /// Answers short calls without the router, and gives all other requests back.
@@ -117,41 +146,38 @@ async fn converse(
     router: Router,
     mut stop: watch::Receiver<()>,
 ) {
-    let calls = Calls::default();
-    let mut builder = Builder::new(calls.clone());
-    builder.http1().timer(TokioTimer::new());
-    builder
-        .http2()
-        .timer(TokioTimer::new())
-        .initial_connection_window_size(settings.window_bytes)
-        .initial_stream_window_size(settings.window_bytes / 2)
-        .max_concurrent_streams(limits::MAX_CALLS)
-        .max_pending_accept_reset_streams(limits::MAX_CANCELLED_CALLS)
-        // A stream that breaks the protocol ends alone, however many have done so before.
-        .max_local_error_reset_streams(None)
-        .keep_alive_interval(settings.ping_interval)
-        .keep_alive_timeout(settings.ping_timeout);
-    let service = service_fn(move |request: Request<Incoming>| {
-        let mut request = request.map(Body::new);
+    let handle = |mut request: Request| {
         request.extensions_mut().insert(caller.clone());
         let limit = deadline::of(request.headers());
         let answer = match &settings.shortcut {
             Some(shortcut) => shortcut(request).unwrap_or_else(|request| route(router.clone(), *request)),
             None => route(router.clone(), request),
         };
-        deadline::within(limit, answer).map(Ok::<_, Infallible>)
-    });
-    let mut conversation = pin!(builder.serve_connection(TokioIo::new(AnyAuthority::new(connection)), service));
-    // An error here is that of a client which has gone or speaks no HTTP. Its calls learn of the end by themselves.
-    let work = async {
-        tokio::select! {
-            biased;
-            _ = &mut conversation => return,
-            _ = stop.changed() => conversation.as_mut().graceful_shutdown(),
-        }
-        let _ = conversation.await;
+        deadline::within(limit, answer)
     };
-    calls.run_beside(work).await;
+    let mut stopped = pin!(stop.changed().map(drop));
+    let mut socket = AnyAuthority::new(connection);
+    let is_http2 = tokio::select! {
+        biased;
+        is_http2 = socket.is_http2() => is_http2,
+        () = &mut stopped => return,
+    };
+    // An error is that of a client which has gone or speaks no HTTP. Its calls learn of the end by themselves.
+    match is_http2 {
+        Ok(true) => http2::serve(socket, &settings, handle, stopped).await,
+        Ok(false) => {
+            let service = service_fn(|request: Request<Incoming>| handle(request.map(Body::new)).never_error());
+            let mut serving =
+                pin!(http1::Builder::new().timer(TokioTimer::new()).serve_connection(TokioIo::new(socket), service));
+            tokio::select! {
+                biased;
+                _ = &mut serving => return,
+                () = stopped => serving.as_mut().graceful_shutdown(),
+            }
+            let _ = serving.await;
+        }
+        Err(_) => {}
+    }
 }
 
 fn route(mut router: Router, request: Request) -> BoxFuture<'static, Response> {

@@ -13,7 +13,6 @@ use std::task::{Context, Poll, Wake, Waker};
 use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{FuturesUnordered, StreamExt};
 use futures::task::AtomicWaker;
-use hyper::rt::Executor;
 use parking_lot::Mutex;
 
 /// So many calls of one batch begin in the connection's task. One task has one core, so a longer batch is a backlog,
@@ -42,16 +41,14 @@ pub(crate) fn own_task() -> impl Future<Output = ()> {
 }
 
 /// The calls that a connection has read, and that have not begun.
-#[derive(Clone, Default)]
-pub(super) struct Calls(Arc<Mutex<Vec<Call>>>);
-
-impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Calls {
-    fn execute(&self, call: F) {
-        self.0.lock().push(call.boxed());
-    }
-}
+#[derive(Default)]
+pub(super) struct Calls(Mutex<Vec<Call>>);
 
 impl Calls {
+    pub(super) fn push(&self, call: impl Future<Output = ()> + Send + 'static) {
+        self.0.lock().push(call.boxed());
+    }
+
     /// Runs a connection to its end, and the calls that it reads. The calls in this task end with it.
     pub(super) async fn run_beside(&self, connection: impl Future<Output = ()>) {
         let mut connection = pin!(connection);
