@@ -189,9 +189,12 @@ fn next_steps(recovery: &Recovery, keys: Notation) -> Vec<String> {
         lines.push(commands.collect::<Vec<_>>().join("\n") + &more(damaged.len()));
         lines.push("If a log backup asks for --at, take the last of its times before this failure.".to_owned());
     }
-    if damaged.iter().any(|lost| super::backup::etcd_port::has_keys_in(&lost.range)) {
+    // The loss of the newest writes is enough: a lease may be lost, while its key in another region stays.
+    let mut changed = recovery.lost.iter().map(|lost| &lost.range).chain(&recovery.recovered);
+    if changed.any(super::backup::etcd_port::has_keys_in) {
         lines.push(hint(
-            "If the etcd port is on: turn it off, restore or run `raftyard ctl etcd reset`, and turn it on.",
+            "If the etcd port is on: turn it off, restore or run `raftyard ctl etcd reset`, and turn it on. Otherwise a key \
+             whose lease was lost stays for ever, and blocks its lock.",
         ));
     }
     // An interrupted command has taken its part of the table along.
@@ -229,6 +232,15 @@ fn more(ranges: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_repeated_recovery_advises_the_reset_of_the_etcd_port_too() {
+        for (range, is_advised) in [(KeyRange::new("etcd/l/", "f"), true), (KeyRange::new("f", ""), false)] {
+            let mut recovery = Recovery::default();
+            recovery.recovered.push(range);
+            assert_eq!(next_steps(&recovery, Notation::Hex).concat().contains("etcd reset"), is_advised);
+        }
+    }
 
     #[test]
     fn a_running_store_at_a_failed_address_may_be_a_replacement() {

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use txn::{Client, Transaction};
-use types::{ClusterId, KeyRange, StoreId, successor};
+use types::{ClusterId, KeyRange, StoreId, planted, successor};
 
 use crate::context::Context;
 use crate::records::{self, COMPACTED, KEYS, MEMBERS, OWNER, RESTORING};
@@ -128,6 +128,9 @@ pub async fn reset(client: &Client) -> Result<bool, txn::Error> {
 /// # Errors
 /// Those of a transaction. The call may be repeated.
 pub async fn delete_leased_keys(client: &Client) -> Result<(), txn::Error> {
+    if planted!("reset-leaves-leased-keys") {
+        return Ok(());
+    }
     let mut rest = KeyRange::prefix(KEYS);
     loop {
         let page = &client.snapshot(client.timestamp().await?).scan(rest.clone(), PAGE_KEYS).await?;

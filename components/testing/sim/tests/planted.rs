@@ -84,9 +84,9 @@ const UNNAMED: &[&str] = &[
 /// Each bug of these checkers harms in several ways, and as a rule another checker sees it first.
 const IN_A_RACE: &[&str] = &["regions", "scans", "timestamps"];
 
-/// No hunt proves these checkers. All but `liveness` and `recovery` have a hand-made test.
+/// No hunt proves these checkers. All but `recovery` have a hand-made test.
 const WITHOUT_A_BUG: &[&str] =
-    &["applied", "directives", "election", "health", "leftovers", "liveness", "proposals", "recovery", "resources"];
+    &["applied", "directives", "election", "health", "leftovers", "proposals", "recovery", "resources"];
 
 /// A hunt that several checkers may end proves none of them for certain. So a checker needs a hunt that no other
 /// checker may end.

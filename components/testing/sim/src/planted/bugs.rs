@@ -540,6 +540,9 @@ bugs! {
     a_start_from_the_newest_revision: "start-from-newest", "E19", Calm in watches_open_at_once,
         "A watch without a start begins at the front's newest revision, and shows writes from before its call.",
         &[("scene", "must begin after its call")];
+    a_reset_that_leaves_leased_keys: "reset-leaves-leased-keys", "E9", Disaster with Txn using Etcd by Init,
+        "A reset after a recovery only revokes the leases, and a key whose lease was lost stays for ever.",
+        &[("liveness", "has outlived its lease"), ("liveness", "in \"win\"")];
 
     // Leased puts as two commands.
     a_revoke_without_a_seal: "revoke-unfenced", "X18", Calm in a_put_is_late_for_a_revoke,

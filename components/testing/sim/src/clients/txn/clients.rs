@@ -95,6 +95,18 @@ impl TxnClients {
         self.workers.iter().for_each(|(process, program)| process.start(&mut self.dice, &**program));
     }
 
+    /// Kills the workers of one kind. Their programs run again after the next [`start`](Self::start).
+    pub(super) fn stop(&mut self, kind: &str) {
+        for (process, _) in self.workers.iter_mut().filter(|(process, _)| process.name.starts_with(kind)) {
+            *process = Process::new(process.name.clone(), &self.shared, &mut self.dice);
+        }
+    }
+
+    /// Whether a program of [`start_immune`](Self::start_immune) still runs.
+    pub(crate) fn has_busy_immune(&self) -> bool {
+        self.others.iter().any(|process| process.is_busy.load(Ordering::Relaxed))
+    }
+
     /// Runs a program once, in a process that neither dies nor stalls.
     pub(super) fn start_immune<F: Future<Output = ()> + Send + 'static>(&mut self, program: fn(Arc<User>) -> F) {
         let process = Process::new("client without faults".to_owned(), &self.shared, &mut self.dice);

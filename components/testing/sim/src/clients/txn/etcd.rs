@@ -20,9 +20,9 @@ use proto::etcdserverpb::response_op::Response;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
     CampaignRequest, CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest,
-    LeaseRevokeRequest, ProclaimRequest, PutRequest, RangeRequest, RangeResponse, RequestOp, ResponseHeader,
-    ResponseOp, TxnRequest, TxnResponse, WatchCancelRequest, WatchCreateRequest, WatchProgressRequest, WatchRequest,
-    WatchResponse,
+    LeaseRevokeRequest, LeaseTimeToLiveRequest, ProclaimRequest, PutRequest, RangeRequest, RangeResponse, RequestOp,
+    ResponseHeader, ResponseOp, TxnRequest, TxnResponse, WatchCancelRequest, WatchCreateRequest, WatchProgressRequest,
+    WatchRequest, WatchResponse,
 };
 use types::{KeyRange, StoreId, level, successor};
 
@@ -33,6 +33,7 @@ use crate::node::txn::mix::Job;
 use crate::observation::etcd::{EtcdEvent, VALUE_BYTES};
 use crate::setup::shape::CLUSTER;
 
+const WORKER: &str = "etcd client";
 const PROCESSES: u64 = 3;
 const KEYS: u64 = 6;
 /// The names of the election, and of the lock of the service Lock.
@@ -44,8 +45,22 @@ const ANY_MEMORY: Budget<'static> = &|_| Ok(());
 
 pub(super) fn add_to(clients: &mut TxnClients) {
     for place in 1..=PROCESSES {
-        clients.add_worker("etcd client", Arc::new(move |user| work(user, place).boxed()));
+        clients.add_worker(WORKER, Arc::new(move |user| work(user, place).boxed()));
     }
+}
+
+/// Stops all fronts, and then does the work of `raftyard ctl etcd reset`.
+pub(super) fn reset_port(clients: &mut TxnClients) {
+    clients.stop(WORKER);
+    clients.start_immune(|user| async move {
+        let reset = || async {
+            etcd::reset(&user.client).await?;
+            etcd::delete_leased_keys(&user.client).await
+        };
+        while user.call("reset the etcd port", reset()).await.is_err() {
+            user.rest(10 * MOMENT).await;
+        }
+    });
 }
 
 async fn work(user: Arc<User>, place: u64) {
@@ -100,6 +115,10 @@ async fn work(user: Arc<User>, place: u64) {
     // After the faults the mutex must serve, whatever its callers have dropped.
     while client.user.call("lock", client.lock()).await.is_err() {
         client.user.rest(10 * MOMENT).await;
+    }
+    // A long revoke ends its lease before it deletes the keys, so only a key that stays is a fault.
+    while client.user.call("check the leased keys", client.check_leased_keys()).await.is_err() {
+        client.user.rest(50 * MOMENT).await;
     }
 }
 
@@ -209,6 +228,20 @@ impl Client {
             request.key = successor(&last.key);
             request.revision = if request.revision == 0 { revision(page.header) } else { request.revision };
         }
+    }
+
+    /// Fails if a key names a lease that does not exist. Such a key would stay for ever, and block its lock.
+    async fn check_leased_keys(&self) -> Result<(), Error> {
+        let all =
+            RangeRequest { key: vec![0].into(), range_end: vec![0].into(), keys_only: true, ..Default::default() };
+        let pairs = self.front.range(all, ANY_MEMORY).await?.kvs;
+        for pair in pairs.iter().filter(|pair| pair.lease != 0) {
+            let request = LeaseTimeToLiveRequest { id: pair.lease, keys: false };
+            if self.front.time_to_live(request, ANY_MEMORY).await?.ttl < 0 {
+                return Err(Error::Invalid(format!("{:?} has outlived its lease", pair.key)));
+            }
+        }
+        Ok(())
     }
 
     /// Joins the queue of etcd's mutex, and asks for its owner in the same Txn. At times the lease is left to expire.

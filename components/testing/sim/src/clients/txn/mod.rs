@@ -125,6 +125,11 @@ impl Clients {
         }
     }
 
+    /// Stops the etcd fronts, and begins the reset of their port. They start again with the next jobs.
+    pub(crate) fn reset_etcd_port(&mut self) {
+        self.transactional.iter_mut().for_each(etcd::reset_port);
+    }
+
     /// Starts a watch of all keys, or one of each workload. They run until `WatcherState::is_quiet` is false again.
     pub(crate) fn start_quiet_watches(&mut self, world: &World, are_narrow: bool) {
         let Some(clients) = &mut self.transactional else { return };

@@ -15,6 +15,7 @@ use crate::faults::{self, Fault, losses};
 use crate::node::{Node, Running};
 use crate::profiles::disaster::{self, INTERVAL};
 use crate::profiles::static_mode::admin;
+use crate::setup::feature::Feature;
 use crate::setup::shape::Shape;
 use crate::simulation::Simulation;
 use crate::world::{World, Wrong, static_cluster, transactions};
@@ -56,6 +57,9 @@ pub(super) fn play(simulation: &mut Simulation, steps: u64) -> Result<(), Wrong>
     }
     transactions::excuse_transactions(&mut simulation.world);
     replace_failed(simulation)?;
+    if simulation.world.shape.feature == Some(Feature::Etcd) {
+        reset_etcd_port(simulation)?;
+    }
     if simulation.disaster.dice.one_in(4) { Ok(()) } else { returns::return_together(simulation) }
 }
 
@@ -117,6 +121,18 @@ fn await_recovery(simulation: &mut Simulation) -> Result<(), Wrong> {
         simulation.pass(INTERVAL)?;
     }
     Ok(())
+}
+
+/// The person follows the last advice of `ctl recover`: turn the etcd port off, reset it, and turn it on. A recovery may
+/// lose the records of a lease and keep its keys. Without the reset such a key stays for ever, and blocks its lock.
+fn reset_etcd_port(simulation: &mut Simulation) -> Result<(), Wrong> {
+    simulation.clients.reset_etcd_port();
+    simulation.until(LIVENESS_BOUND, "the etcd port is reset", |simulation| {
+        simulation.clients.transactional.as_ref().is_none_or(|clients| !clients.has_busy_immune())
+    })?;
+    simulation.clients.let_transactions_run(&simulation.world, true);
+    // The new fronts must see that they have work, before the run ends their jobs.
+    simulation.pass(Duration::from_secs(1))
 }
 
 /// A spare machine takes the place of each failed store.
