@@ -28,7 +28,7 @@ CROSS :=
 RELEASE :=
 CARGO := scripts/cargo
 # The commit of the last release: `make upgrade` begins with it, and `make bench` compares with it.
-LAST_RELEASE := 6c2749cc
+LAST_RELEASE := 678f8405
 
 .PHONY: help run dashboards build test test-long test-all release-check s3 minio clients page picture chaos balance kubernetes pods etcd-model patroni upgrade power-cuts sim sim-soak hunts lint verify fix bench counts protocol release dist dist-test install-test deb deb-test clean setup
 

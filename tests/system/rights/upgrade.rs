@@ -5,6 +5,7 @@ use std::process::Command;
 
 use rights::{Change, DENIED, Password, Right, Scope, Secret};
 use serde_json::json;
+use types::level;
 
 use super::etcd_port::token;
 use super::outsiders::page;
@@ -48,6 +49,7 @@ fn a_released_version_gets_rights_under_load() {
 
 /// Rights begin in a mixed cluster, and leaders of both versions change them.
 async fn turn_on_and_upgrade(guarded: &mut Guarded) {
+    let released_level = guarded.admin(STORE).upgrade().await.unwrap().unwrap().level;
     set_passwords(guarded, "released");
     for store in 0..3 {
         guarded.cluster.stores[store].stop_in_order().await;
@@ -67,8 +69,25 @@ async fn turn_on_and_upgrade(guarded: &mut Guarded) {
         }
         guarded.cluster.leaders_known().await;
     }
-    // A store of the release would ignore a quota (J21).
-    let quota = ["quota", "set", "--prefix", "filled/", "1KiB"];
+    if released_level < level::QUOTAS {
+        check_level_2_is_refused(guarded).await;
+    } else {
+        check_quota(guarded, "unfinished/").await;
+    }
+    guarded.ctl(STORE, &["upgrade", "finish", "--yes", "--timeout", "50"]).unwrap();
+    set_passwords(guarded, "finished");
+    check_passwords(guarded, &["released", "mixed", "finished"]).await;
+    let mut users = guarded.admin(STORE).auth().await.unwrap().policy.users;
+    users.retain(|_, user| user.password.is_some_and(|password| password.is_bcrypt()));
+    let with_bcrypt: &[&str] =
+        if released_level < level::ETCD_FILES { &["finished-71"] } else { &["finished-71", "mixed-71", "released-71"] };
+    assert_eq!(Vec::from_iter(users.keys()), with_bcrypt);
+    check_quota(guarded, "finished/").await;
+}
+
+/// A store of a release with level 1 would ignore a quota (J21), and knows no bcrypt, standby or restored revision.
+async fn check_level_2_is_refused(guarded: &Guarded) {
+    let quota = ["quota", "set", "--prefix", "early/", "1KiB"];
     assert!(guarded.ctl(STORE, &quota).unwrap_err().contains("upgrade finish"));
     let early = Change::SetPassword { user: USER.into(), password: Some(Password::at_level(2, "p", Secret([1; 32]))) };
     assert!(guarded.try_change(&early).await.unwrap_err().to_string().contains("upgrade finish"));
@@ -76,17 +95,16 @@ async fn turn_on_and_upgrade(guarded: &mut Guarded) {
         assert!(guarded.ctl(STORE, &["standby", "fence"]).unwrap_err().contains("upgrade finish"));
         assert!(guarded.ctl(STORE, &["etcd", "restore", "any.db"]).unwrap_err().contains("upgrade finish"));
     }
-    guarded.ctl(STORE, &["upgrade", "finish", "--yes", "--timeout", "50"]).unwrap();
-    set_passwords(guarded, "finished");
-    check_passwords(guarded, &["released", "mixed", "finished"]).await;
-    let mut users = guarded.admin(STORE).auth().await.unwrap().policy.users;
-    users.retain(|_, user| user.password.is_some_and(|password| password.is_bcrypt()));
-    assert_eq!(Vec::from_iter(users.keys()), ["finished-71"]);
-    guarded.ctl(STORE, &["kv", "put", "filled/large", &"v".repeat(64 << 10)]).unwrap();
-    guarded.ctl(STORE, &quota).unwrap();
-    guarded.says(&["kv", "put", "filled/next", "v"], rights::QUOTA_EXCEEDED).await;
+}
+
+/// Fills a new prefix beyond its quota, and sees that it refuses puts.
+async fn check_quota(guarded: &Guarded, prefix: &str) {
+    let [large, next] = ["large", "next"].map(|name| format!("{prefix}{name}"));
+    guarded.ctl(STORE, &["kv", "put", &large, &"v".repeat(64 << 10)]).unwrap();
+    guarded.ctl(STORE, &["quota", "set", "--prefix", prefix, "1KiB"]).unwrap();
+    guarded.says(&["kv", "put", &next, "v"], rights::QUOTA_EXCEEDED).await;
     // The raw load ends with a scan of all keys.
-    for key in ["filled/large", "filled/next"] {
+    for key in [&large, &next] {
         guarded.ctl(STORE, &["kv", "del", key]).unwrap();
     }
 }
