@@ -9,4 +9,5 @@ mod embedded;
 mod features;
 mod finish;
 mod hosted;
+mod level_2;
 mod processes;

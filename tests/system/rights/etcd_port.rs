@@ -21,7 +21,7 @@ const BAD_TOKEN: &str = "etcdserver: invalid auth token";
 const WRONG_LOGIN: &str = "etcdserver: authentication failed, invalid user ID or password";
 pub(super) const PASSWORD: &str = "first-sesame";
 
-pub(super) async fn passes(client: &Endpoint, path: &str, request: Value) -> Value {
+pub async fn passes(client: &Endpoint, path: &str, request: Value) -> Value {
     let answer = client.call(path, request.clone()).await;
     assert!(answer["error"].is_null(), "{path} {request}: {answer}");
     answer
@@ -53,7 +53,7 @@ fn login(name: &str, password: &str) -> Value {
     json!({ "name": name, "password": password })
 }
 
-pub(super) async fn token(gateway: &Endpoint, name: &str, password: &str) -> String {
+pub async fn token(gateway: &Endpoint, name: &str, password: &str) -> String {
     passes(gateway, "auth/authenticate", login(name, password)).await["token"].as_str().unwrap().to_owned()
 }
 

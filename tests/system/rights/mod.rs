@@ -5,7 +5,7 @@ mod ctl;
 mod data;
 mod database;
 mod etcd_changes;
-mod etcd_port;
+pub mod etcd_port;
 mod foreign;
 mod lasting;
 mod outsiders;
@@ -85,7 +85,15 @@ impl Guarded {
     }
 
     /// The same with a change to the process of each server.
-    pub async fn start_placed(shape: ClusterShape, mut fit: impl FnMut(Process, usize) -> Process) -> Self {
+    pub async fn start_placed(shape: ClusterShape, fit: impl FnMut(Process, usize) -> Process) -> Self {
+        let mut guarded = Self::launch(shape, fit);
+        guarded.cluster.ctl(&["init", "--timeout", "100"]).unwrap();
+        guarded.cluster.ready().await;
+        guarded
+    }
+
+    /// Only starts the processes. Servers without data wait for `init`.
+    pub fn launch(shape: ClusterShape, mut fit: impl FnMut(Process, usize) -> Process) -> Self {
         let dir = TempDir::new().unwrap();
         let authority = Authority::new("the cluster's");
         let files = authority.issue(dir.path(), STORE, |_| {});
@@ -100,8 +108,6 @@ impl Guarded {
             fit(process, at)
         });
         cluster.certificates = Some(files.clone());
-        cluster.ctl(&["init", "--timeout", "100"]).unwrap();
-        cluster.ready().await;
         Self { cluster, etcd, authority, issued: Mutex::new([(STORE.to_owned(), files)].into()), dir }
     }
 
