@@ -58,8 +58,14 @@ fn a_row_and_its_index_stay_together_under_faults() {
         set_email(&node.store().raw(), node.random() % 3, node.random() % 4, node.random() % 8).await
     };
     // The same seed with and without the rule.
-    let is_parted = |seed: &u64| play(&Scenario::new(*seed), step).is_err_and(|error| error.contains("lie in regions"));
-    let seed = (0..20).find(is_parted).expect("without a rule, a split parts a row from its index");
+    let mut parted = None;
+    for seed in 0..20 {
+        if play(&Scenario::new(seed), step).is_err_and(|error| error.contains("lie in regions")) {
+            parted = Some(seed);
+            break;
+        }
+    }
+    let seed = parted.expect("without a rule, a split parts a row from its index");
     for scenario in [Scenario::new(seed), Scenario::new(seed).stores(4).replicas(3)] {
         let pairs = play(&scenario.keep_each_together("shop/", b'/'), step).unwrap();
         assert!(pairs.len() >= 12, "{pairs:?}");

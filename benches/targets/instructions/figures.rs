@@ -62,17 +62,18 @@ impl Committed {
         if self.build != build {
             self = Self { build: build.to_owned(), ..Self::default() };
         }
-        let line = |&(part, count): &(&str, u64)| {
+        let mut lines = BTreeMap::new();
+        for &(part, count) in counts {
             let new = |reason: &str| Line { figure: count, reason: reason.to_owned() };
             let line = match self.lines.remove(part) {
                 Some(old) if old.change(count) < -NOISE => new(""),
                 Some(old) if old.change(count) <= NOISE || reason.is_empty() => old,
-                None if reason.is_empty() => return None,
+                None if reason.is_empty() => continue,
                 _ => new(reason),
             };
-            Some((part.to_owned(), line))
-        };
-        Self { lines: counts.iter().filter_map(line).collect(), ..self }
+            lines.insert(part.to_owned(), line);
+        }
+        Self { lines, ..self }
     }
 
     /// A sentence for each count that does not fit its figure.

@@ -336,7 +336,10 @@ impl Bulk<'_> {
         }
         let options = args.text_options(self.notation());
         let input = Input::open(args, &options, self.admin, cluster.kind(), self.args.etcd).await;
-        let mut input = input.inspect_err(|_| hints::tell("nothing was written"))?;
+        if input.is_err() {
+            hints::tell("nothing was written");
+        }
+        let mut input = input?;
         let total = input.total;
         let id = ClusterId(output.cluster.unwrap_or_default());
         let client = cluster.client().ok().filter(|_| input.has_etcd_keys != Some(false));
@@ -356,11 +359,16 @@ impl Bulk<'_> {
         let mut expired = 0_u64;
         let mut has_etcd_keys = false;
         let mut leased = 0_u64;
-        let kept = input.by_ref().filter(|row| {
-            let is_leased = row.as_ref().is_ok_and(|row| etcd::is_leased(&row.record.key, &row.record.value));
-            let is_left_out = is_leased && cluster.kind() == ClusterKind::TXN;
-            leased += u64::from(is_left_out);
-            !is_left_out
+        let kept = std::iter::from_fn(|| {
+            for row in input.by_ref() {
+                let is_leased = row.as_ref().is_ok_and(|row| etcd::is_leased(&row.record.key, &row.record.value));
+                let is_left_out = is_leased && cluster.kind() == ClusterKind::TXN;
+                if !is_left_out {
+                    return Some(row);
+                }
+                leased += 1;
+            }
+            None
         });
         let mut rows = kept.map(|row| {
             let row = row?;

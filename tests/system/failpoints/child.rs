@@ -152,7 +152,10 @@ pub fn live(test: &str, directory: &Path, argument: &str, death: Option<(&str, u
 /// and the time, and says whether a child has died there.
 pub fn at_every_point(points: &[String], most: usize, mut live: impl FnMut(&str, usize) -> bool) {
     for point in points {
-        let times = (1..=most).take_while(|nth| live(point, *nth)).count();
+        let mut times = 0;
+        while times < most && live(point, times + 1) {
+            times += 1;
+        }
         assert!(times > 0, "{point} is not passed");
         println!("died at {point}, {times} times");
     }

@@ -43,8 +43,11 @@ impl<A: Actor> Pool<A> {
 
     fn join(&mut self) -> bool {
         self.system.stop();
-        let panicked = self.threads.drain(..).filter_map(|thread| thread.join().err()).count();
-        panicked == 0
+        let mut has_panicked = false;
+        for thread in self.threads.drain(..) {
+            has_panicked |= thread.join().is_err();
+        }
+        !has_panicked
     }
 }
 

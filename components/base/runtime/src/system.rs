@@ -253,11 +253,13 @@ impl<A: Actor> System<A> {
     /// Sends each message to its actor, as [`force_send`](Self::force_send) does, but locks the run queue only once.
     /// Messages for actors that are gone are dropped.
     pub fn force_send_all(&self, messages: impl IntoIterator<Item = (u64, A::Message)>) {
-        let notify = |(id, message)| {
-            let mailbox = self.mailboxes.read().by_id.get(&id).cloned()?;
-            matches!(mailbox.force_send(message), Ok(Notify::Yes)).then_some(mailbox)
-        };
-        let notified: Vec<_> = messages.into_iter().filter_map(notify).collect();
+        let mut notified = Vec::new();
+        for (id, message) in messages {
+            let Some(mailbox) = self.mailboxes.read().by_id.get(&id).cloned() else { continue };
+            if matches!(mailbox.force_send(message), Ok(Notify::Yes)) {
+                notified.push(mailbox);
+            }
+        }
         if !notified.is_empty() {
             self.enqueue(notified);
         }
@@ -412,7 +414,9 @@ impl<'a, A: Actor> Round<'a, A> {
         while self.actors.len() < self.most_actors && !run_queue.waiting.is_empty() {
             let Some(place) = pick(run_queue.waiting.len()) else { break };
             let mailbox = run_queue.waiting.remove(place).expect("pick names a place that is there");
-            run_queue.waiting.get(MAILBOXES_AHEAD).into_iter().for_each(|later| prefetch::value(&**later));
+            if let Some(later) = run_queue.waiting.get(MAILBOXES_AHEAD) {
+                prefetch::value(&**later);
+            }
             match mailbox.take() {
                 Some(actor) => {
                     self.mailboxes.push((mailbox, self.most_messages));

@@ -606,18 +606,30 @@ impl Sides {
     /// The keys that only the cluster has.
     fn extra(&self) -> impl Iterator<Item = Bytes> + Send {
         let mut wanted = self.wanted().map(|((key, _), _)| key).peekable();
-        self.found.iter().map(|((key, _), _)| key.clone()).filter(move |key| {
-            while wanted.next_if(|wanted| wanted < key).is_some() {}
-            wanted.peek() != Some(key)
+        let mut found = self.found.iter();
+        std::iter::from_fn(move || {
+            for ((key, _), _) in found.by_ref() {
+                while wanted.next_if(|wanted| wanted < key).is_some() {}
+                if wanted.peek() != Some(key) {
+                    return Some(key.clone());
+                }
+            }
+            None
         })
     }
 
     /// The pairs that only the backup has.
     fn missing(&self) -> impl Iterator<Item = EndingPair> + Send {
         let mut found = self.found.iter().peekable();
-        self.wanted().filter(move |pair| {
-            while found.next_if(|((key, _), _)| *key < pair.0.0).is_some() {}
-            found.peek() != Some(&pair)
+        let mut wanted = self.wanted();
+        std::iter::from_fn(move || {
+            for pair in wanted.by_ref() {
+                while found.next_if(|((key, _), _)| *key < pair.0.0).is_some() {}
+                if found.peek().copied() != Some(&pair) {
+                    return Some(pair);
+                }
+            }
+            None
         })
     }
 

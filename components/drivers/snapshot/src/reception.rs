@@ -187,10 +187,13 @@ impl Receptions {
         };
         let over: Vec<RegionId> =
             parked.iter().filter(|(_, parked)| is_over(parked)).map(|(region, _)| *region).collect();
-        let over: Vec<Parked> = over.iter().filter_map(|region| parked.remove(region)).collect();
+        let mut removed: Vec<Parked> = Vec::new();
+        for region in &over {
+            removed.extend(parked.remove(region));
+        }
         // Their files are removed without the lock.
         drop(parked);
-        over.len()
+        removed.len()
     }
 }
 

@@ -46,10 +46,13 @@ fn a_crash_at_any_step_leaves_nothing_after_the_next_start() {
             let disk = MemDisk::default();
             let host = Host::on(disk.clone()).with_region().with_data(6, 40, 200);
             let mut builder = host.builder(small_files());
-            let built = (0..steps).find_map(|_| match builder.step(3000).unwrap() {
-                BuildStep::More => None,
-                BuildStep::Built(built) => Some(built),
-            });
+            let mut built = None;
+            for _ in 0..steps {
+                if let BuildStep::Built(done) = builder.step(3000).unwrap() {
+                    built = Some(done);
+                    break;
+                }
+            }
             disk.crash_at(CrashPoint { torn_tail, ..CrashPoint::OLDEST });
             let is_over = built.is_some();
             drop((builder, built, host));

@@ -63,10 +63,13 @@ fn a_cancelled_build_leaves_no_trace() {
     let mut steps = 0;
     loop {
         let mut builder = host.builder(small_files());
-        let built = (0..steps).find_map(|_| match builder.step(3000).unwrap() {
-            BuildStep::More => None,
-            BuildStep::Built(built) => Some(built),
-        });
+        let mut built = None;
+        for _ in 0..steps {
+            if let BuildStep::Built(done) = builder.step(3000).unwrap() {
+                built = Some(done);
+                break;
+            }
+        }
         drop(builder);
         if built.is_some() {
             break;

@@ -64,7 +64,12 @@ fn put(cluster: &mut Cluster, number: usize) -> WriteResult {
 
 /// Writes until the region takes no more; how many values it took, and why not the next.
 fn fill(cluster: &mut Cluster) -> (usize, RequestError) {
-    (0..1000).find_map(|number| put(cluster, number).err().map(|error| (number, error))).expect("the disk is endless")
+    for number in 0..1000 {
+        if let Err(error) = put(cluster, number) {
+            return (number, error);
+        }
+    }
+    panic!("the disk is endless")
 }
 
 fn delete_all(cluster: &mut Cluster) -> WriteResult {

@@ -358,7 +358,14 @@ fn marked_writes_pass_a_full_disk() {
         outcome
     };
     for growth in [Growth::Grows, Growth::Frees] {
-        let (taken, error) = (0..1000).find_map(|taken| fill(growth).err().map(|error| (taken, error))).unwrap();
+        let mut refused = None;
+        for taken in 0..1000 {
+            if let Err(error) = fill(growth) {
+                refused = Some((taken, error));
+                break;
+            }
+        }
+        let (taken, error) = refused.unwrap();
         assert!(
             taken > 3 && matches!(error, RequestError::DiskFull { .. }),
             "{growth:?}: {error} after {taken} writes"

@@ -182,8 +182,13 @@ fn is_writable(cluster: &mut Cluster, key: &str) -> bool {
 /// The first keys of the frozen regions.
 fn frozen(cluster: &mut Cluster) -> Vec<String> {
     let regions = cluster.handle(0).regions();
-    let stands = |view: &&store::RegionView| inspect(cluster, 0, view.descriptor.id).unwrap().freeze.is_some();
-    regions.iter().filter(stands).map(|view| view.descriptor.range.start.escape_ascii().to_string()).collect()
+    let mut starts = Vec::new();
+    for view in &regions {
+        if inspect(cluster, 0, view.descriptor.id).unwrap().freeze.is_some() {
+            starts.push(view.descriptor.range.start.escape_ascii().to_string());
+        }
+    }
+    starts
 }
 
 /// No fault. Both neighbours of a region freeze for it, and the one that has absorbed many regions before wins.

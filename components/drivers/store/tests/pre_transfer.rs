@@ -131,11 +131,13 @@ fn only_a_store_with_slow_syncs_bears_with_a_gap_in_heartbeats() {
             cluster.settle();
         }
         cluster.nodes[0].stepper.as_mut().unwrap().set_raft_busy(1, true);
-        let is_silent = |_: &u32| {
+        for ticks in 1..100_u32 {
             cluster.tick();
-            !cluster.handle(1).silent_neighbours().is_empty()
-        };
-        (1..100).find(is_silent).unwrap()
+            if !cluster.handle(1).silent_neighbours().is_empty() {
+                return ticks;
+            }
+        }
+        panic!("no store has become silent")
     };
     let usual = ticks_until_silent(&[], 0);
     assert_eq!(ticks_until_silent(&[0], 2), usual, "only the silent store is slow");

@@ -64,8 +64,10 @@ fn exchange(
         if messages.is_empty() {
             cluster.begin_tick();
         }
-        for message in messages.into_iter().filter(&mut passes) {
-            cluster.handle(message.to.store_id.0 as usize - 1).receive(message);
+        for message in messages {
+            if passes(&message) {
+                cluster.handle(message.to.store_id.0 as usize - 1).receive(message);
+            }
         }
     }
     sent

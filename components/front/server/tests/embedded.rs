@@ -110,8 +110,10 @@ fn every_operation_reaches_the_leader_from_every_member() {
     members.stores[&TWO].delete_range(ColumnFamily::Default, KeyRange::new("b", "z1")).wait().unwrap();
     assert_eq!([members.get(THREE, "z0"), members.get(THREE, "z1")], [None, Some("2".to_owned())]);
     // A moment of a region can be held in its leader's process alone; the others say so.
-    let refused = members.stores.values().filter_map(|store| store.snapshot("a").wait().err());
-    let refused: Vec<_> = refused.collect();
+    let mut refused = Vec::new();
+    for store in members.stores.values() {
+        refused.extend(store.snapshot("a").wait().err());
+    }
     assert_eq!(refused.len(), 2);
     assert!(refused.iter().all(|error| matches!(error, Error::Refused(RequestError::Invalid { .. }))), "{refused:?}");
 }

@@ -48,9 +48,13 @@ type Heard<'a> = BTreeMap<&'a str, Option<Vote>>;
 /// Asks all seeds for their cluster.
 pub(crate) async fn choose(seeds: &[String], security: &Security) -> Result<Chosen, MixedSeeds> {
     let mut distinct = BTreeSet::new();
-    let asked = seeds.iter().filter(|seed| distinct.insert(host_and_port(seed)));
     let ask = async |seed| (seed, vote_of(seed, security).await);
-    let mut asked: FuturesUnordered<_> = asked.map(|seed| ask(seed.as_str())).collect();
+    let mut asked = FuturesUnordered::new();
+    for seed in seeds {
+        if distinct.insert(host_and_port(seed)) {
+            asked.push(ask(seed.as_str()));
+        }
+    }
     let count = asked.len();
     let mut heard = Heard::new();
     let mut voters = BTreeSet::new();
@@ -60,7 +64,11 @@ pub(crate) async fn choose(seeds: &[String], security: &Security) -> Result<Chos
         && let Ok(Some((seed, answer))) = timeout_at(deadline, asked.next()).await
     {
         // A store under two names has one vote.
-        let vote = answer.filter(|(vote, store)| store.is_none_or(|store| voters.insert((*vote, store))));
+        let has_voted = match answer {
+            Some((vote, Some(store))) => !voters.insert((vote, store)),
+            _ => false,
+        };
+        let vote = if has_voted { None } else { answer };
         if vote.is_some() && heard.values().all(Option::is_none) {
             deadline = Instant::now() + LATER_WAIT;
         }

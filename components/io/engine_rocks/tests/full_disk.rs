@@ -47,8 +47,14 @@ fn append(index: u64) -> LogBatch {
 fn fill_log(directory: &Path) {
     let log = open_log(directory);
     limit_file_sizes(200_000);
-    let write = |index| log.write(append(index), Durability::Synced);
-    let (refused, error) = (1..1_000).find_map(|index| Some((index, write(index).err()?))).unwrap();
+    let mut failure = None;
+    for index in 1..1_000 {
+        if let Err(error) = log.write(append(index), Durability::Synced) {
+            failure = Some((index, error));
+            break;
+        }
+    }
+    let (refused, error) = failure.unwrap();
     assert!(is_disk_full(&error), "{error}");
     assert!(error.to_string().contains("free space, then restart"), "{error}");
     for durability in [Durability::Synced, Durability::Buffered] {

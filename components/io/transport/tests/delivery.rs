@@ -97,7 +97,12 @@ async fn a_full_queue_drops() {
     addresses.hang(2);
     let config = TransportConfig { queue_messages: 10, connect_timeout: Duration::from_secs(3600), ..quick() };
     let a = Node::start_with(1, &addresses, config).await;
-    let sent = (0..15).filter(|number| a.send(2, *number)).count();
+    let mut sent = 0;
+    for number in 0..15 {
+        if a.send(2, number) {
+            sent += 1;
+        }
+    }
     assert_eq!(sent, 10);
     assert_eq!(a.transport.metrics().dropped_messages("queue_full"), 5);
 }

@@ -114,7 +114,9 @@ impl<T> Latches<T> {
                     granted.push((entry.remove().0, None));
                 }
             }
-            granted.extend(writer.rows.iter().filter_map(|row| self.leave(row, ticket)));
+            for row in writer.rows.iter() {
+                granted.extend(self.leave(row, ticket));
+            }
         }
         while self.line.front().is_some_and(|(claim, _)| self.may_enter(claim))
             && let Some((claim, request)) = self.line.pop_front()

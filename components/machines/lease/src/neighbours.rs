@@ -212,7 +212,8 @@ impl Neighbours {
         for store in needed {
             stores.entry(*store).or_default();
         }
-        let heartbeat = |(store, neighbour): (&StoreId, &mut Neighbour)| {
+        let mut heartbeats = Vec::new();
+        for (store, neighbour) in stores.iter_mut().filter(|(_, neighbour)| neighbour.is_slow || !only_slow) {
             let needs_you = needed.contains(store);
             let hears_you = neighbour.heard_for > 0;
             planted!("deaf-store-beats", hears_you = true);
@@ -227,9 +228,11 @@ impl Neighbours {
                 synced_to: 0,
                 window_bytes: 0,
             };
-            (needs_you || neighbour.needs_us).then_some((*store, heartbeat))
-        };
-        stores.iter_mut().filter(|(_, neighbour)| neighbour.is_slow || !only_slow).filter_map(heartbeat).collect()
+            if needs_you || neighbour.needs_us {
+                heartbeats.push((*store, heartbeat));
+            }
+        }
+        heartbeats
     }
 
     /// Notes whether heartbeats can reach a store at all. An earlier release takes no heartbeats, so its silence means
@@ -301,13 +304,16 @@ impl Neighbours {
     /// The stores whose presence, promise or support is another one than at the last call, with their presence. Their
     /// regions must be woken (Q3).
     pub fn take_changed(&self) -> BTreeMap<StoreId, Presence> {
-        let changed = |(store, neighbour): (&StoreId, &mut Neighbour)| {
+        let mut changed = BTreeMap::new();
+        for (store, neighbour) in self.stores.lock().iter_mut() {
             let promise = neighbour.promise.as_ref().map(|promise| promise.number);
             let support = neighbour.support.as_ref().map(|(support, _)| support.number);
             let state = (self.presence_of(neighbour), promise, support);
-            (std::mem::replace(&mut neighbour.reported, state) != state).then_some((*store, state.0))
-        };
-        self.stores.lock().iter_mut().filter_map(changed).collect()
+            if std::mem::replace(&mut neighbour.reported, state) != state {
+                changed.insert(*store, state.0);
+            }
+        }
+        changed
     }
 
     /// Puts a question into the next heartbeat to a store.

@@ -311,7 +311,13 @@ fn a_leader_that_repeats_a_commit_beyond_the_log_stops_the_store() {
     let mut cluster = settled();
     let region = cluster.member(FOLLOWER).region.as_mut().unwrap();
     let heartbeat = || Input::Message(Box::new(message(LEADER, FOLLOWER, MessageType::MsgHeartbeat, |m| m.commit = 8)));
-    let error = (0..20).find_map(|_| region.step(heartbeat(), &mut Vec::new()).err());
+    let mut error = None;
+    for _ in 0..20 {
+        error = region.step(heartbeat(), &mut Vec::new()).err();
+        if error.is_some() {
+            break;
+        }
+    }
     assert!(matches!(error, Some(region::RegionError::LostEntries { acknowledged: 8, last: 7, .. })), "{error:?}");
 }
 

@@ -350,7 +350,10 @@ fn transcripts_are_as_reviewed() {
     let mut paths: Vec<PathBuf> = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
     paths.sort();
     assert!(paths.len() >= 12, "transcripts are missing");
-    let failures: Vec<String> = paths.iter().filter_map(|path| check(path).err()).collect();
+    let mut failures: Vec<String> = Vec::new();
+    for path in &paths {
+        failures.extend(check(path).err());
+    }
     assert!(failures.is_empty(), "{}\nif this is meant, run with UPDATE_TRANSCRIPTS=1", failures.join("\n\n"));
 }
 

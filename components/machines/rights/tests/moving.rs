@@ -35,9 +35,13 @@ fn only_a_password_that_bcrypt_reads_whole_gets_it() {
 fn any_text_is_refused_or_is_a_hash_that_can_be_written_again() {
     let rng = &mut Rng::new(6);
     let texts = [FOREIGN.to_owned(), Password::default().to_text()];
-    let read = (0..20_000).filter_map(|at| Password::from_text(&damaged(rng, texts[at % 2].as_bytes())).ok());
-    let count =
-        read.inspect(|password| assert_eq!(Password::from_text(password.to_text().as_bytes()), Ok(*password))).count();
+    let mut count = 0;
+    for at in 0..20_000 {
+        if let Ok(password) = Password::from_text(&damaged(rng, texts[at % 2].as_bytes())) {
+            assert_eq!(Password::from_text(password.to_text().as_bytes()), Ok(password));
+            count += 1;
+        }
+    }
     assert!(count > 100, "{count}");
 }
 

@@ -49,10 +49,15 @@ fn keys_that_expire() {
 /// Small disks fill up by what clients write, and no store fails for it.
 #[test]
 fn disks_that_fill_up() {
-    let refused = (0..30).find(|seed| {
-        let settings = Settings { regions: 6, steps: 20_000, ..Settings::new(*seed, Profile::Calm) };
-        run(&settings).unwrap_or_else(|failure| panic!("seed {seed}: {}", failure.what)).full_disks > 0
-    });
+    let mut refused = None;
+    for seed in 0..30 {
+        let settings = Settings { regions: 6, steps: 20_000, ..Settings::new(seed, Profile::Calm) };
+        let outcome = run(&settings).unwrap_or_else(|failure| panic!("seed {seed}: {}", failure.what));
+        if outcome.full_disks > 0 {
+            refused = Some(seed);
+            break;
+        }
+    }
     assert!(refused.is_some(), "no disk has become full");
 }
 

@@ -47,7 +47,13 @@ fn a_cluster_without_bugs_passes_and_everything_happens() {
 fn every_bug_is_found() {
     let mut missed = Vec::new();
     for (bug, checkers) in Bug::ALL {
-        let found = (0..10).find_map(|seed| Some((seed, run(Some(bug), seed).0.err()?)));
+        let mut found = None;
+        for seed in 0..10 {
+            if let Err(violation) = run(Some(bug), seed).0 {
+                found = Some((seed, violation));
+                break;
+            }
+        }
         match found {
             Some((seed, violation)) => {
                 println!("{bug:?}: seed {seed}: {violation}\n");

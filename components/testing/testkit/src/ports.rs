@@ -27,17 +27,23 @@ struct Blocks {
 impl Blocks {
     fn take(&mut self) -> u16 {
         loop {
-            if let Some(port) = self.unused.find(|port| probe(([127, 0, 0, 1], *port).into()).is_ok()) {
-                return port;
+            for port in self.unused.by_ref() {
+                if probe(([127, 0, 0, 1], port).into()).is_ok() {
+                    return port;
+                }
             }
             // Processes that follow each other begin at different blocks: a killed test's servers may linger for a
             // moment.
             let blocks = PORTS.step_by(BLOCK.into());
             let count = blocks.len();
-            let mut blocks = blocks.cycle().skip(std::process::id() as usize % count).take(count);
-            let (first, claim) = blocks
-                .find_map(|first| Some((first, listen(first)?)))
-                .unwrap_or_else(|| panic!("no block of ports in {PORTS:?} is free"));
+            let mut claimed = None;
+            for first in blocks.cycle().skip(std::process::id() as usize % count).take(count) {
+                if let Some(claim) = listen(first) {
+                    claimed = Some((first, claim));
+                    break;
+                }
+            }
+            let (first, claim) = claimed.unwrap_or_else(|| panic!("no block of ports in {PORTS:?} is free"));
             self.claims.push(claim);
             self.unused = first + 1..first + BLOCK;
         }

@@ -95,10 +95,12 @@ fn faults(page: &str, files: &Files) -> Vec<String> {
         if names.is_empty() || cover.trim().is_empty() {
             faults.push(format!("a line says nothing: {names:?} {cover}"));
         }
-        faults.extend(names.into_iter().filter_map(|name| {
-            let twice = format!("{name} is listed twice");
-            (!seen.insert(name)).then_some(twice)
-        }));
+        for name in names {
+            let is_new = seen.insert(name.clone());
+            if !is_new {
+                faults.push(format!("{name} is listed twice"));
+            }
+        }
     }
     faults
 }

@@ -60,11 +60,13 @@ pub fn etcd_calls() -> BTreeMap<String, Vec<String>> {
 /// The text before the parenthesis that ends a call.
 fn arguments(rest: &str) -> &str {
     let mut depth = 1;
-    let end = rest.find(|letter: char| {
+    for (at, letter) in rest.char_indices() {
         depth += i32::from(letter == '(') - i32::from(letter == ')');
-        depth == 0
-    });
-    &rest[..end.unwrap()]
+        if depth == 0 {
+            return &rest[..at];
+        }
+    }
+    panic!("a call has no end: {rest}");
 }
 
 fn methods_in(code: &str) -> Vec<String> {

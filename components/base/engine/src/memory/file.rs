@@ -101,12 +101,14 @@ impl MemFileReader {
 impl FileReader for MemFileReader {
     fn next_keys(&mut self, max_bytes: usize) -> Result<Vec<Bytes>> {
         let mut bytes = 0;
-        let rest = self.pairs[self.next..].iter().take_while(|(key, value)| {
-            let fits = bytes < max_bytes.max(1);
+        let mut keys = Vec::new();
+        for (key, value) in &self.pairs[self.next..] {
+            if bytes >= max_bytes.max(1) {
+                break;
+            }
             bytes += key.len() + value.len();
-            fits
-        });
-        let keys: Vec<Bytes> = rest.map(|(key, _)| key.clone()).collect();
+            keys.push(key.clone());
+        }
         self.next += keys.len();
         Ok(keys)
     }

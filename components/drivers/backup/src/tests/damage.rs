@@ -34,12 +34,10 @@ fn any_damage_of_any_file_is_refused_with_the_name_of_the_file() {
     for seed in 0..600 {
         let rng = &mut Rng::new(seed);
         let mut files = some_model(rng).backup().files();
-        let name = files
-            .keys()
-            .nth(rng.below(files.len() as u64) as usize)
-            .filter(|_| !rng.one_in(3))
-            .map_or(FILE, |name| name)
-            .to_owned();
+        let name = match files.keys().nth(rng.below(files.len() as u64) as usize) {
+            Some(name) if !rng.one_in(3) => name.clone(),
+            _ => FILE.to_owned(),
+        };
         let whole = files.remove(&name).unwrap();
         let mut content = whole.to_vec();
         let at = rng.below(whole.len() as u64) as usize;

@@ -50,12 +50,13 @@ mod tests {
     #[test]
     fn every_region_gets_its_turn() {
         let mut last = RegionId(0);
-        let turns: Vec<u64> = (0..5)
-            .filter_map(|_| {
-                last = next(last, [7, 2, 5].map(RegionId).into_iter())?;
-                Some(last.0)
-            })
-            .collect();
+        let mut turns = Vec::new();
+        for _ in 0..5 {
+            if let Some(region) = next(last, [7, 2, 5].map(RegionId).into_iter()) {
+                last = region;
+                turns.push(last.0);
+            }
+        }
         assert_eq!(turns, [2, 5, 7, 2, 5]);
         assert_eq!(next(last, std::iter::empty()), None);
     }

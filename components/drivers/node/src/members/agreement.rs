@@ -61,11 +61,14 @@ impl Setup {
         let first: Vec<_> = regions.into_iter().filter(|region| region.epoch == RegionEpoch::INITIAL).collect();
         let members = first.iter().take(1).flat_map(|region| &region.peers).map(|peer| peer.store_id).collect();
         let mut bytes = 0;
-        let told = first.iter().take_while(|region| {
+        let mut ends = BTreeMap::new();
+        for region in &first {
             bytes += size_of::<RegionId>() + region.range.end.len();
-            bytes <= MAX_END_BYTES
-        });
-        let ends = told.map(|region| (region.id, region.range.end.clone())).collect();
+            if bytes > MAX_END_BYTES {
+                break;
+            }
+            ends.insert(region.id, region.range.end.clone());
+        }
         Self { members, ends, split_keys: Digest::of(&first), election_timeout: Some(election_timeout), groups: 0 }
     }
 

@@ -268,7 +268,9 @@ impl Member {
     /// Logs a difference, and gives the state of a member that is refused for it.
     fn disagree(&self, other: StoreId, difference: &Difference) -> State {
         let state = State::Disagrees { store: self.id(), other, difference: difference.describe([self.id(), other]) };
-        if let Some(error) = state.refusal().filter(|error| self.is_new_line(error.to_string())) {
+        if let Some(error) = state.refusal()
+            && self.is_new_line(error.to_string())
+        {
             error!(self.0.logger, "{error}"; "code" => error.code().0);
         }
         state
@@ -505,7 +507,9 @@ pub fn introduce(members: &[Member]) {
     let all = members.clone();
     members.retain(|guest| {
         let card = guest.card();
-        all.iter().find_map(|at| at.turns_away(&card)).map(|reason| guest.turn_away(reason)).is_none()
+        let Some(reason) = all.iter().find_map(|at| at.turns_away(&card)) else { return true };
+        guest.turn_away(reason);
+        false
     });
     exchange_cards(&members);
 }
@@ -527,13 +531,15 @@ fn exchange_cards(members: &[Member]) {
             None => drop(present.insert(member.id(), (member, card))),
         }
     }
-    let is_ready = |(member, card): &&(&Member, &Card)| {
+    let mut ready: Vec<(&Member, &Card)> = Vec::new();
+    for &(member, card) in present.values() {
         let missing: Vec<_> = card.others().filter(|other| !present.contains_key(other)).collect();
         let waits = card.is_new() && !missing.is_empty();
         member.0.status.set(if waits { State::Waits { missing } } else { State::Met });
-        !waits
-    };
-    let ready: Vec<_> = present.values().filter(is_ready).collect();
+        if !waits {
+            ready.push((member, card));
+        }
+    }
     for (member, card) in &ready {
         let met = ready.iter().filter(|(_, other)| card.is_with(other)).map(|(_, other)| other.ident);
         member.remember(&met.collect::<Vec<_>>());

@@ -328,8 +328,11 @@ impl RunningStore {
         self.parts.reads.stop();
         self.parts.layers.stop();
         self.parts.notices.stop();
-        let others = self.others.drain(..).filter_map(|thread| thread.join().err()).count();
-        if others > 0 || pools.contains(&Some(false)) {
+        let mut has_panicked = false;
+        for thread in self.others.drain(..) {
+            has_panicked |= thread.join().is_err();
+        }
+        if has_panicked || pools.contains(&Some(false)) {
             warn!(self.parts.env.logger, "a thread of the store ended by a panic");
         }
     }

@@ -23,7 +23,11 @@ struct State {
 
 impl State {
     fn take(&mut self) -> Option<Running> {
-        self.request.take().inspect(|_| self.due = NEVER)
+        let request = self.request.take();
+        if request.is_some() {
+            self.due = NEVER;
+        }
+        request
     }
 }
 
@@ -44,11 +48,15 @@ impl Sleeper {
 
 impl Alarm for Sleeper {
     fn set(self: Arc<Self>, at: Instant) {
-        self.end_at(at).into_iter().for_each(Running::wake);
+        if let Some(request) = self.end_at(at) {
+            request.wake();
+        }
     }
 
     fn ring_here(self: Arc<Self>) {
-        self.end_at(Instant::ORIGIN).into_iter().for_each(Running::wake_here);
+        if let Some(request) = self.end_at(Instant::ORIGIN) {
+            request.wake_here();
+        }
     }
 }
 
@@ -75,13 +83,15 @@ impl Sleepers {
             sleepers.push(Arc::clone(sleeper));
         }
         drop((state, list));
-        woken.into_iter().for_each(Running::wake);
+        if let Some(request) = woken {
+            request.wake();
+        }
     }
 
     /// Ends the waits that are due.
     pub(super) fn tick(&self, now: Instant) {
         let mut due = Vec::new();
-        self.0.lock().iter_mut().for_each(|sleepers| {
+        if let Some(sleepers) = &mut *self.0.lock() {
             sleepers.retain(|sleeper| {
                 let mut state = sleeper.0.lock();
                 if state.due <= now || state.request.as_ref().is_some_and(|request| request.is_overdue(now)) {
@@ -90,14 +100,17 @@ impl Sleepers {
                 state.is_listed = state.request.is_some();
                 state.is_listed
             });
-        });
+        }
         due.into_iter().for_each(Running::wake);
     }
 
     /// Drops all requests that wait, now and later.
     pub(super) fn stop(&self) {
         let sleepers = self.0.lock().take().unwrap_or_default();
-        let requests: Vec<Running> = sleepers.iter().filter_map(|sleeper| sleeper.0.lock().take()).collect();
+        let mut requests: Vec<Running> = Vec::new();
+        for sleeper in &sleepers {
+            requests.extend(sleeper.0.lock().take());
+        }
         drop(requests);
     }
 }

@@ -94,8 +94,11 @@ impl Liveness {
             SignalKind::Heartbeat(heartbeat) => {
                 self.positions.note(from, &heartbeat, self.env.clock.uptime());
                 if let Some(mut response) = self.neighbours.on_heartbeat(from, &heartbeat) {
-                    response.denials =
-                        heartbeat.questions.iter().filter_map(|question| self.answer(question)).collect();
+                    let mut denials = Vec::new();
+                    for question in &heartbeat.questions {
+                        denials.extend(self.answer(question));
+                    }
+                    response.denials = denials;
                     response.readiness = self.expiry.readiness();
                     self.env.outbox.signal(Signal { from: to, to: from, kind: SignalKind::Response(response) });
                 }

@@ -139,7 +139,11 @@ impl Notices {
         let was_tending = self.is_tending.swap(true, Ordering::SeqCst);
         if !was_tending {
             let this = self.this.clone();
-            self.reads.run_soon(Box::new(move || this.upgrade().iter().for_each(|notices| notices.tend())));
+            self.reads.run_soon(Box::new(move || {
+                if let Some(notices) = this.upgrade() {
+                    notices.tend();
+                }
+            }));
         }
     }
 
@@ -240,7 +244,13 @@ impl Notices {
 
 impl Table {
     fn answers(&mut self, is_due: impl Fn(&Subscription) -> bool) -> Answers {
-        self.subscriptions.iter_mut().filter(|(_, one)| is_due(one)).filter_map(|(id, one)| one.answer(*id)).collect()
+        let mut answers = Answers::new();
+        for (id, one) in &mut self.subscriptions {
+            if is_due(one) {
+                answers.extend(one.answer(*id));
+            }
+        }
+        answers
     }
 
     /// Makes room in a full table, if a subscription is not in use.
@@ -258,7 +268,9 @@ struct Listener(Weak<Notices>);
 
 impl Tap for Listener {
     fn written(&self, changes: &[StateOp]) {
-        self.0.upgrade().iter().for_each(|notices| notices.written(changes));
+        if let Some(notices) = self.0.upgrade() {
+            notices.written(changes);
+        }
     }
 
     fn replaced(&self, range: &KeyRange) {

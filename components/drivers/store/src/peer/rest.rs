@@ -183,7 +183,9 @@ impl Rest {
             Completion::Persisted { ready } => self.persist = self.persist.filter(|awaited| *awaited > ready),
             Completion::Applied { apply_state, changes } => {
                 self.applying = self.applying.filter(|awaited| *awaited > apply_state.applied);
-                effects.extend(changes.into_iter().filter_map(|change| self.adopt(change)));
+                for change in changes {
+                    effects.extend(self.adopt(change));
+                }
             }
             Completion::LogRead { .. }
             | Completion::SnapshotBuilt { .. }

@@ -280,7 +280,10 @@ mod tests {
     #[test]
     fn short_pairs_count_with_their_memory() {
         let mut room = AnswerRoom::new(Some(Arc::new(Bounded(Mutex::new(8 * STEP_BYTES)))));
-        let pairs = (0..1_000_000).take_while(|_| room.take(8).is_ok()).count();
+        let mut pairs: usize = 0;
+        while pairs < 1_000_000 && room.take(8).is_ok() {
+            pairs += 1;
+        }
         assert!((40_000..60_000).contains(&pairs), "{pairs}");
         assert_eq!(room.clear(), 8 * (pairs + 1), "the region's load counts only keys and values");
     }

@@ -73,7 +73,10 @@ impl Snapshots {
         let mut arrived = self.incoming.arrived.lock();
         let of_region = |(other, ..): &&Arrival| *other == region;
         let keys: Vec<Arrival> = arrived.keys().filter(of_region).copied().collect();
-        let dropped: Vec<_> = keys.iter().filter_map(|key| arrived.remove(key)).collect();
+        let mut dropped = Vec::new();
+        for key in &keys {
+            dropped.extend(arrived.remove(key));
+        }
         drop(arrived);
         self.discards.discard(dropped);
     }

@@ -83,7 +83,10 @@ impl ScriptedPd {
         region: u64,
         mut is_right: impl FnMut(&RegionHeartbeatRequest) -> bool,
     ) -> RegionHeartbeatRequest {
-        self.wait(what, |state| state.regions.get(&region).filter(|heartbeat| is_right(heartbeat)).cloned())
+        self.wait(what, |state| {
+            let heartbeat = state.regions.get(&region)?;
+            if is_right(heartbeat) { Some(heartbeat.clone()) } else { None }
+        })
     }
 
     /// A region's newest heartbeat.
@@ -136,7 +139,8 @@ impl ScriptedPd {
         mut is_right: impl FnMut(&RegionHeartbeatRequest) -> bool,
     ) -> RegionHeartbeatRequest {
         self.order_until(what, region, order, |state| {
-            state.regions.get(&region).filter(|heartbeat| is_right(heartbeat)).cloned()
+            let heartbeat = state.regions.get(&region)?;
+            if is_right(heartbeat) { Some(heartbeat.clone()) } else { None }
         })
     }
 

@@ -330,14 +330,12 @@ impl Pd for FakePd {
         let (orders, answers) = mpsc::channel(16);
         self.own.lock().streams.push(orders);
         let (own, header) = (Arc::clone(&self.own), self.header(None));
-        let heartbeats = stream::once(async { Ok(first) }).chain(heartbeats).filter_map(move |heartbeat| {
-            let (own, header) = (Arc::clone(&own), header.clone());
-            async move {
-                let heartbeat: RegionHeartbeatRequest = heartbeat.ok()?;
-                let region_id = heartbeat.region.as_ref().map_or(0, |region| region.id);
-                own.lock().heartbeats.push(heartbeat);
-                Some(Ok(RegionHeartbeatResponse { header, region_id, ..Default::default() }))
-            }
+        let heartbeats = stream::once(async { Ok(first) }).chain(heartbeats);
+        let heartbeats = heartbeats.filter_map(|heartbeat| std::future::ready(heartbeat.ok()));
+        let heartbeats = heartbeats.map(move |heartbeat: RegionHeartbeatRequest| {
+            let region_id = heartbeat.region.as_ref().map_or(0, |region| region.id);
+            own.lock().heartbeats.push(heartbeat);
+            Ok(RegionHeartbeatResponse { header: header.clone(), region_id, ..Default::default() })
         });
         let answers = ReceiverStream::new(answers);
         // The stream ends with the first of the two.

@@ -86,7 +86,10 @@ mod tests {
     #[test]
     fn small_writes_wait_often_and_briefly() {
         let mut debt = Debt { files: 20, ..Debt::default() };
-        let waits: Vec<Duration> = (0..16_000).filter_map(|_| debt.add(1000, || 20)).collect();
+        let mut waits: Vec<Duration> = Vec::new();
+        for _ in 0..16_000 {
+            waits.extend(debt.add(1000, || 20));
+        }
         assert_eq!(waits, [Duration::from_micros(1024); 1000]);
     }
 

@@ -187,7 +187,10 @@ impl RegionTable {
         }
 
         let before = self.remove(*id);
-        let others: Vec<RegionInfo> = removed.iter().filter_map(|other| self.remove(*other)).collect();
+        let mut others: Vec<RegionInfo> = Vec::new();
+        for other in &removed {
+            others.extend(self.remove(*other));
+        }
         removed.iter().for_each(|other| self.forget(*other));
         // A region that has just absorbed others has not measured their load yet.
         let absorbed = others.iter().filter(|other| range.encloses(&other.descriptor().range));

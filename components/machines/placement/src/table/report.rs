@@ -167,7 +167,19 @@ impl RegionReport {
         let members: BTreeSet<PeerId> = self.descriptor.peers.iter().map(|peer| peer.id).collect();
         let mut not_pending = members.clone();
         let mut not_down = members;
-        self.pending_peers = self.pending_peers.iter().copied().filter(|peer| not_pending.remove(&peer.id)).collect();
-        self.down_peers = self.down_peers.iter().copied().filter(|down| not_down.remove(&down.peer.id)).collect();
+        let mut pending_peers = Vec::new();
+        for peer in self.pending_peers.iter() {
+            if not_pending.remove(&peer.id) {
+                pending_peers.push(*peer);
+            }
+        }
+        let mut down_peers = Vec::new();
+        for down in self.down_peers.iter() {
+            if not_down.remove(&down.peer.id) {
+                down_peers.push(*down);
+            }
+        }
+        self.pending_peers = pending_peers.into_iter().collect();
+        self.down_peers = down_peers.into_iter().collect();
     }
 }

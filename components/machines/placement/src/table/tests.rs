@@ -219,15 +219,27 @@ fn the_index_by_store_follows_the_records() {
             if rng.one_in(2) {
                 let id = 1 + rng.below(6);
                 let low = rng.below(8) as u8;
-                let peers = (1..=4).filter(|store| *store == 1 || rng.one_in(2));
-                let peers = peers.map(|store| Peer::voter((id * 10 + store).into(), store.into())).collect();
+                let mut stores: Vec<u64> = vec![1];
+                for store in 2..=4 {
+                    if rng.one_in(2) {
+                        stores.push(store);
+                    }
+                }
+                let peers =
+                    stores.into_iter().map(|store| Peer::voter((id * 10 + store).into(), store.into())).collect();
                 let range = KeyRange::new(vec![low], vec![low + 1 + rng.below(2) as u8]);
                 let epoch = RegionEpoch { conf_ver: 1, version: term };
                 next.descriptor = Arc::new(RegionDescriptor { id: id.into(), range, epoch, peers });
             }
             let peers = &next.descriptor.peers;
             next.leader = peers[rng.below(peers.len() as u64) as usize];
-            next.pending_peers = peers.iter().copied().filter(|_| rng.one_in(3)).collect();
+            let mut pending = Vec::new();
+            for peer in peers {
+                if rng.one_in(3) {
+                    pending.push(*peer);
+                }
+            }
+            next.pending_peers = pending.into_iter().collect();
             (next.term, next.approximate_bytes) = (Term(term), rng.below(100));
             table.report(next.clone(), Instant::ORIGIN).expect("newer than what is known");
             for store in (1..=4).map(StoreId) {
@@ -273,7 +285,12 @@ fn the_stores_of_a_group_are_equally_far_from_the_others() {
             cluster.set_store(StoreState::new(StoreId(rng.below(40)), labels, &levels, Instant::ORIGIN));
         }
         cluster.forget_store(StoreId(rng.below(40)));
-        let others: Vec<&StoreState> = cluster.stores().filter(|_| rng.one_in(15)).collect();
+        let mut others: Vec<&StoreState> = Vec::new();
+        for store in cluster.stores() {
+            if rng.one_in(15) {
+                others.push(store);
+            }
+        }
         let distances = |store: &StoreState| -> Vec<_> {
             others.iter().map(|other| store.location.differing_level(&other.location)).collect()
         };

@@ -277,7 +277,8 @@ impl Log {
     /// The held entry, at most once in a tick, and only after all entries before it are applied: they may decide about
     /// it.
     pub(crate) fn poll_held(&mut self, core: &Core) -> Option<LogIndex> {
-        self.applies.held().filter(|_| self.is_at_held(core) && !core.is_removed() && self.applies.may_ask())
+        let held = self.applies.held()?;
+        if self.is_at_held(core) && !core.is_removed() && self.applies.may_ask() { Some(held) } else { None }
     }
 
     /// Whether an entry is held back, and all entries before it are applied.

@@ -64,7 +64,13 @@ mod tests {
     fn answers_bring_a_bounded_number_of_questions() {
         let mut contacts = Contacts::new(16);
         let named = |contacts: &mut Contacts, id| contacts.add_named(Peer::voter(PeerId(id), StoreId(1)));
-        assert_eq!((1..1000).filter(|id| named(&mut contacts, *id)).count(), MAX_NAMED);
+        let mut added = 0;
+        for id in 1..1000 {
+            if named(&mut contacts, id) {
+                added += 1;
+            }
+        }
+        assert_eq!(added, MAX_NAMED);
         contacts.forget_answers();
         assert!(named(&mut contacts, 1000));
     }

@@ -84,7 +84,10 @@ mod tests {
         let mut answers = Answers::default();
         let (first, _) = answers.asked(());
         let (second, _) = answers.asked(());
-        let forgotten: Vec<_> = (1..MAX_OPEN_CALLS).filter_map(|_| answers.asked(()).1).collect();
+        let mut forgotten = Vec::new();
+        for _ in 1..MAX_OPEN_CALLS {
+            forgotten.extend(answers.asked(()).1);
+        }
         assert_eq!(forgotten, [first]);
         assert_eq!(answers.answered(first).unwrap(), None);
         assert_eq!(answers.answered(second).unwrap(), Some(()));

@@ -147,9 +147,14 @@ fn check_content(
     // The first region of a static cluster gets a new counter of ids.
     let counts = |key: &[u8]| successor.range.contains(key) && key != RESERVED_KEY;
     expected.retain(|(_, key), _| counts(key));
-    let mut found = state.pairs(&successor.range).filter(|((_, key), _)| counts(key));
-    let wrong = found.find(|(place, value)| expected.remove(*place).as_ref() != Some(*value));
-    let wrong = wrong.map(|(place, _)| place).or(expected.keys().next());
+    let mut wrong = None;
+    for (place, value) in state.pairs(&successor.range).filter(|((_, key), _)| counts(key)) {
+        if expected.remove(place).as_ref() != Some(value) {
+            wrong = Some(place);
+            break;
+        }
+    }
+    let wrong = wrong.or(expected.keys().next());
     ensure(NAME, wrong.is_none(), || format!("{successor:?} differs from its winner's data and log at {wrong:?}"))
 }
 

@@ -233,7 +233,9 @@ fn merge_region(world: &mut World, choice: u64) -> Result<(), Wrong> {
     let fits = |(_, source, target): &&(usize, &RegionView, &RegionView)| stores(source) == stores(target);
     let fitting: Vec<_> = pairs.iter().filter(fits).copied().collect();
     let pair = choice.pick(&fitting).or(choice.pick(&pairs));
-    if let Some((_, source, target)) = pair.filter(|_| choice.below(3) == 0) {
+    if let Some((_, source, target)) = pair
+        && choice.below(3) == 0
+    {
         // The coordinator moves the region's peers where the neighbour's are, and orders the merge then.
         let region = source.descriptor.id;
         let command = AdminRequest::Merge { into: target.descriptor.id };
@@ -249,7 +251,10 @@ fn merge_region(world: &mut World, choice: u64) -> Result<(), Wrong> {
             |(_, source, target): &(usize, &RegionView, &RegionView)| [source.descriptor.id, target.descriptor.id];
         let competes = |other: &&_| ids(other).contains(&target.descriptor.id) && ids(other)[0] != source.descriptor.id;
         let rivals: Vec<_> = fitting.iter().filter(competes).copied().collect();
-        let rival = choice.pick(&rivals).filter(|_| choice.below(2) == 0);
+        let rival = match choice.pick(&rivals) {
+            Some(rival) if choice.below(2) == 0 => Some(rival),
+            _ => None,
+        };
         let mut merges = rival.into_iter().chain([(at, source, target)]);
         return merges.try_for_each(|(at, source, target)| orders::merge_this(world, at, source, target.descriptor.id));
     }
@@ -351,8 +356,11 @@ fn ask_operator(world: &mut World, choice: u64) -> Result<(), Wrong> {
             let mut keys = Vec::new();
             world.run(at, true, |running, _| keys = keys_in(&running.stepper.handle(), &view.descriptor))?;
             let key = keys.get(choice.below(keys.len())).cloned();
-            let keys = key.map(|key| SplitPolicy::Keys(vec![key]));
-            AdminRequest::Split { policy: keys.filter(|_| choice.below(2) == 0).unwrap_or(SplitPolicy::Scan) }
+            let policy = match key {
+                Some(key) if choice.below(2) == 0 => SplitPolicy::Keys(vec![key]),
+                _ => SplitPolicy::Scan,
+            };
+            AdminRequest::Split { policy }
         }
         _ => AdminRequest::Scatter { group: "all".to_owned() },
     };
@@ -382,7 +390,12 @@ mod tests {
 
     #[test]
     fn in_some_runs_nothing_moves() {
-        let still = (0..64).filter(|seed| Moves::new(Dice::fork(*seed, "moves", 0), None).pause().is_none()).count();
+        let mut still = 0;
+        for seed in 0..64 {
+            if Moves::new(Dice::fork(seed, "moves", 0), None).pause().is_none() {
+                still += 1;
+            }
+        }
         assert!((1..32).contains(&still), "{still}");
     }
 }

@@ -145,7 +145,11 @@ pub(crate) fn await_inits(
     inits: &[Init],
 ) -> Result<Vec<Result<StoreIdent, HostedError>>, Wrong> {
     simulation.until(LIVENESS_BOUND, "each init is answered", |_| inits.iter().all(|init| init.lock().is_some()))?;
-    Ok(inits.iter().filter_map(|init| init.lock().take()).collect())
+    let mut answers = Vec::new();
+    for init in inits {
+        answers.extend(init.lock().take());
+    }
+    Ok(answers)
 }
 
 /// Waits until the hosted coordinator lets routes out, as `ctl init` does.

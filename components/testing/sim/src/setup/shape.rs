@@ -80,7 +80,11 @@ impl Shape {
             // One for certain, each other one seldom.
             let certain = dice.place(split_keys.len());
             lone.insert(split_keys[certain].clone());
-            lone.extend(split_keys.iter().filter(|_| dice.one_in(10)).cloned());
+            for key in &split_keys {
+                if dice.one_in(10) {
+                    lone.insert(key.clone());
+                }
+            }
         }
         let is_tight = dice.one_in(2);
         let store = draw_config(is_tight, dice);

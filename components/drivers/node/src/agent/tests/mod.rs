@@ -151,7 +151,9 @@ impl Bench {
         while let Some(input) = inputs.pop() {
             let mut out = Vec::new();
             self.agent.step(self.clock.now(), input, &mut out);
-            inputs.extend(out.into_iter().filter_map(|output| self.carry_out(output)));
+            for output in out {
+                inputs.extend(self.carry_out(output));
+            }
             if self.stepper.has_raft_work() {
                 self.stepper.run_until_idle();
             }

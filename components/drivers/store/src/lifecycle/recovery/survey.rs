@@ -73,10 +73,13 @@ impl Survey {
             return Ok(Step::Blocked);
         }
         self.next_look = now + config.tick;
-        let holdings = lifecycle.claims.holdings();
-        let unsettled =
-            holdings.into_iter().filter(|(region, holding)| !self.settle(lifecycle, *region, holding)).count();
-        let unsettled = unsettled + usize::from(lifecycle.has_orders());
+        let mut unsettled = 0;
+        for (region, holding) in lifecycle.claims.holdings() {
+            if !self.settle(lifecycle, region, &holding) {
+                unsettled += 1;
+            }
+        }
+        unsettled += usize::from(lifecycle.has_orders());
         let open =
             unsettled + self.stages.lock().values().filter(|stage| matches!(stage, PeerSurvey::Confirming)).count();
         if open < self.fewest.0 {
@@ -172,7 +175,10 @@ impl Survey {
             if matches!(stages.get(&id), Some(PeerSurvey::Served(version)) if *version == epoch.version) {
                 report.served.push((&state.descriptor).into());
             }
-            report.replicas.extend(describe(lifecycle, &state)?.inspect(|replica| bytes += replica.encoded_len()));
+            if let Some(replica) = describe(lifecycle, &state)? {
+                bytes += replica.encoded_len();
+                report.replicas.push(replica);
+            }
         }
         for (region, holding) in self.asked.iter().filter(|(_, holding)| holding.state == PeerState::Uninitialized) {
             if matches!(stages.get(region), Some(PeerSurvey::Found(Finding::Leaderless))) {

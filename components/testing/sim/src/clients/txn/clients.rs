@@ -143,7 +143,10 @@ impl TxnClients {
     /// Lets every process go on. Returns when the next one wants to run again.
     pub(crate) fn run(&mut self) -> Option<Instant> {
         let now = self.shared.clock.now();
-        let mut next = self.others.iter_mut().filter_map(|process| process.run(now)).min();
+        let mut next: Option<Instant> = None;
+        for process in &mut self.others {
+            next = next.into_iter().chain(process.run(now)).min();
+        }
         for (process, program) in &mut self.workers {
             let mut wakes = process.run(now);
             if process.port.health.lock().is_dead {

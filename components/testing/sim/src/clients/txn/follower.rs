@@ -40,12 +40,17 @@ pub(super) fn program(dice: &mut Dice) -> Program {
     let has_hold = Arc::new(AtomicBool::new(false));
     let saved = Arc::clone(&has_hold);
     let range = dice.pick(&[KeyRange::all(), KeyRange::all(), KeyRange::new("", "k"), KeyRange::new("b", "")]).clone();
+    let once = dice.one_in(4);
+    let period = dice.millis(100, 1000);
+    let renew = dice.millis(1000, 15_000);
+    let keep = dice.millis(0, 5000);
+    let keep = if dice.one_in(2) { Some(keep) } else { None };
     let options = FollowOptions {
         base: BackupOptions { range, allow_range_deletes: true, ..BackupOptions::default() },
-        once: dice.one_in(4),
-        period: dice.millis(100, 1000),
-        renew: dice.millis(1000, 15_000),
-        keep: Some(dice.millis(0, 5000)).filter(|_| dice.one_in(2)),
+        once,
+        period,
+        renew,
+        keep,
         hold: Duration::from_secs(30 * 24 * 3600),
         events: Some(Arc::new(move |event| {
             saved.fetch_or(matches!(event, FollowEvent::Saved { .. }), Ordering::Relaxed);

@@ -138,7 +138,10 @@ impl User {
     }
 
     async fn transaction(self: &Arc<Self>, body: Body) -> Result<bool, Error> {
-        let style = self.mix().foreign.filter(|_| !body.must_be_serializable() && self.one_in(2));
+        let style = match self.mix().foreign {
+            Some(style) if !body.must_be_serializable() && self.one_in(2) => Some(style),
+            _ => None,
+        };
         let (level, isolation) = match style {
             Some(_) => (Level::Foreign, Isolation::Snapshot),
             None if body.must_be_serializable() => (Level::Serializable, Isolation::Serializable),

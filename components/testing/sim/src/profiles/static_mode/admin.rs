@@ -204,12 +204,16 @@ mod tests {
         let _guard = runtime::clock::simulate();
         let world = &mut joining(Duration::ZERO).world;
         world.kill(0, false);
-        let reads = (1..1000).find(|nth| {
+        let mut reads = None;
+        for nth in 1..1000 {
             world.nodes[0].cell.expect_faults();
-            world.nodes[0].disk.inject(FaultPoint::LogRead, *nth, DiskFault::Io);
+            world.nodes[0].disk.inject(FaultPoint::LogRead, nth, DiskFault::Io);
             crate::process::starting::start(world, 0).unwrap();
-            !world.nodes[0].is_down()
-        });
+            if !world.nodes[0].is_down() {
+                reads = Some(nth);
+                break;
+            }
+        }
         assert!(reads > Some(5), "{reads:?}");
     }
 
