@@ -51,7 +51,9 @@ pub async fn claims(snapshot: &Snapshot, listed: &[(Bytes, Bytes)]) -> Result<Ve
         let entries = Vec::from_iter(part.iter().filter_map(|(name, value)| Some((records.entry(name)?, value))));
         for (Entry { key, is_ticket, .. }, _) in &entries {
             wanted.push(key.clone());
-            wanted.extend((!is_ticket).then(|| records.ownership(key)));
+            if !is_ticket {
+                wanted.push(records.ownership(key));
+            }
         }
         let found = snapshot.read_keys(wanted, has_writers).await?;
         claims.extend(entries.into_iter().map(|(entry, value)| {

@@ -136,7 +136,10 @@ impl Records {
 
     /// `k/id/etcd/t/KEY` says that the key `etcd/k/KEY` may have the lease. `None` for a key that can have no ticket.
     pub fn ticket(&self, id: LeaseId, key: &[u8]) -> Option<Bytes> {
-        let key = key.strip_prefix(history::PREFIX).filter(|_| self.has_tickets())?;
+        if !self.has_tickets() {
+            return None;
+        }
+        let key = key.strip_prefix(history::PREFIX)?;
         Some(self.key(&[b"k/", &id.0.to_be_bytes(), TICKET, key]))
     }
 
@@ -254,7 +257,9 @@ impl SharedLease {
 
     /// Counts one more key in a lease, also in a full one.
     pub fn count<'a>(mut leases: impl Iterator<Item = &'a mut Self>, id: LeaseId) {
-        leases.find(|lease| lease.id == id).into_iter().for_each(|lease| lease.keys += 1);
+        if let Some(lease) = leases.find(|lease| lease.id == id) {
+            lease.keys += 1;
+        }
     }
 
     /// Counts one more key in the first lease that has room, and that ends between the two moments.

@@ -152,7 +152,8 @@ impl Counts {
     pub fn take_due(&mut self, now: Instant, delay: Duration) -> Option<Due> {
         self.next_in(now, delay).filter(Duration::is_zero)?;
         let (_, id) = self.queue.pop_first()?;
-        self.working.insert(id);
+        let was_idle = self.working.insert(id);
+        assert!(was_idle, "lease {id} is queued while the reaper works on it");
         let Count { ttl, renewal, end, record_end, .. } = self.leases[&id];
         let clock = self.clock(now)?;
         Some(Due {
@@ -168,6 +169,7 @@ impl Counts {
 
     /// A lease that the reaper works on has this time left, by a renewal that is not written (X12).
     pub fn extend(&mut self, id: LeaseId, left: Duration, now: Instant) {
+        assert!(self.working.contains(&id), "lease {id} is extended, but the reaper has not taken it");
         let end = self.clock(now).unwrap_or(self.served) + left;
         if let Some(count) = self.leases.get_mut(&id).filter(|count| count.end < end && !count.ttl.is_zero()) {
             self.ends.remove(&(count.end, id));
@@ -182,7 +184,8 @@ impl Counts {
     /// The work on a lease is over. If it has succeeded, the watch soon gives the new record. The pause does not move
     /// the lease's end, so it counts as lateness.
     pub fn repeat(&mut self, id: LeaseId, pause: Duration, now: Instant) {
-        self.working.remove(&id);
+        let was_taken = self.working.remove(&id);
+        assert!(was_taken, "the work on lease {id} ends, but the reaper has not taken it");
         let earliest = self.clock(now).unwrap_or(self.served) + pause.max(REPEAT);
         if let Some(count) = self.leases.get_mut(&id) {
             count.due = count.due.max(earliest);

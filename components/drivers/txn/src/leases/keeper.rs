@@ -64,7 +64,9 @@ impl Keeper {
         let renewals = renew(lease.clone(), ttl, called, Arc::clone(&safe_until));
         lease.leases.client.host().spawn(async move {
             let error = unless(dropped, renewals).await;
-            drop(error.map(|error| stop.send(error)));
+            if let Some(error) = error {
+                drop(stop.send(error));
+            }
         });
         Self { lease, safe_until, stopped: stopped.shared(), _running: running }
     }

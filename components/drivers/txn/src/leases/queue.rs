@@ -77,6 +77,7 @@ impl Queue {
 
     /// Grants a lease, and gives it the last place. The token is the transaction's start timestamp.
     pub async fn join(&self, txn: &Transaction, token: Token, value: &[u8], ttl: Duration) -> Result<(), Error> {
+        assert_eq!(txn.start_ts(), Some(Timestamp(token.0)), "a token is the start timestamp of its join");
         // All joins write this key, so no two of them overlap in time, and they commit in the order of their tokens.
         // A delete conflicts as a put does, and leaves nothing behind.
         if !planted!("join-unordered") {

@@ -131,13 +131,19 @@ impl Leases {
         };
         if due.may_end {
             let revoked = self.revoke_if(due.id, &is_counted).await?;
-            return Ok(revoked.map_or(Reaped::Nothing, |_| Reaped::Revoked(self.client.host().now().since(began))));
+            if revoked.is_none() {
+                return Ok(Reaped::Nothing);
+            }
+            return Ok(Reaped::Revoked(self.client.host().now().since(began)));
         }
         let checkpoint = |txn: Transaction| async move {
             let found = self.countdown(&txn, due.id).await?;
             // Another reaper may have written this checkpoint.
             let is_old = |found: &Countdown| found.left > due.left + found.checkpoint_period() / 2;
-            if let Some(found) = found.filter(|found| is_old(found) && is_counted(Some(found))) {
+            if let Some(found) = found
+                && is_old(&found)
+                && is_counted(Some(&found))
+            {
                 let counted = Countdown { left: due.left, written: txn.start().await?, ..found };
                 txn.put(self.records.countdown(due.id), counted.encode());
             }
@@ -249,7 +255,7 @@ impl Task {
             {
                 writes.push(leases.clone().reap_in_turn(due, reaper).map(move |reaped| (due.id, reaped)));
             }
-            let next = self.counts.next_in(host.now(), delay).filter(|_| room > 0);
+            let next = if room > 0 { self.counts.next_in(host.now(), delay) } else { None };
             let event = {
                 let mut jobs = stream::select(&mut writes, &mut questions).chain(stream::pending());
                 let job = jobs.next();
@@ -358,16 +364,18 @@ impl Task {
         } else if first.is_some() && self.counts.has_only_late_marks() {
             let cause = self.watch_error.as_deref().unwrap_or("the region of the records or the coordinator is slow");
             Some(format!("the watch of the leases advances so seldom that their expiry is stuck: {cause}"))
+        } else if let Some(id) = first
+            && overdue > MAX_LAG
+        {
+            let many = || {
+                "more leases expire than the cluster can revoke, or another store's revoke fails: see the other \
+                 problems, or let keys share a lease"
+                    .to_owned()
+            };
+            let cause = self.last_error.as_ref().map_or_else(many, Error::to_string);
+            Some(format!("lease {id} should have ended {} s ago: {cause}", overdue.as_secs()))
         } else {
-            first.filter(|_| overdue > MAX_LAG).map(|id| {
-                let many = || {
-                    "more leases expire than the cluster can revoke, or another store's revoke fails: see the other \
-                     problems, or let keys share a lease"
-                        .to_owned()
-                };
-                let cause = self.last_error.as_ref().map_or_else(many, Error::to_string);
-                format!("lease {id} should have ended {} s ago: {cause}", overdue.as_secs())
-            })
+            None
         });
     }
 }
@@ -381,7 +389,9 @@ struct Report {
 impl Report {
     fn expired(&self, lateness: Option<Duration>) {
         self.metrics.expired.inc();
-        lateness.into_iter().for_each(|lateness| self.metrics.lateness.observe(lateness.as_secs_f64()));
+        if let Some(lateness) = lateness {
+            self.metrics.lateness.observe(lateness.as_secs_f64());
+        }
     }
 
     /// The log gets only the beginning and the end of a trouble.

@@ -101,7 +101,7 @@ impl Leases {
             let is_living = found.is_some_and(|countdown| !countdown.has_ended());
             let limit = if has_lost_often && is_living { 0 } else { MAX_KEYS_AT_ONCE };
             let is_done = self.delete(&txn, id, found, limit).await?;
-            Ok::<_, Error>(found.map(|_| (is_living, is_done)))
+            Ok::<_, Error>(found.is_some().then_some((is_living, is_done)))
         };
         let outcome = self.client.transact_with(TxnOptions { range_locks: true, ..options() }, body).await?;
         let commit_ts = last.lock().as_ref().and_then(Transaction::commit_ts);
@@ -166,10 +166,10 @@ impl Leases {
             }
             let is_whole = listed.len() < limit;
             let may_go_on = !is_whole && self.records.has_tickets() && !planted!("stale-entries-count");
-            let Some((last, _)) = listed.last().filter(|_| may_go_on) else {
-                return Ok(Part::of(found, limit, is_whole));
-            };
-            rest.start = successor(last);
+            match listed.last() {
+                Some((last, _)) if may_go_on => rest.start = successor(last),
+                _ => return Ok(Part::of(found, limit, is_whole)),
+            }
             if keys_in(&found, limit).len() == limit {
                 return Ok(Part::of(found, limit, false));
             } else if found.iter().filter(|(_, attachment)| attachment.is_stale()).count() >= limit {
@@ -198,15 +198,19 @@ struct Part {
 
 impl Part {
     /// `is_whole` says whether the claims are all of the list.
-    fn of(mut claims: Vec<(Entry, Attachment)>, limit: usize, is_whole: bool) -> Self {
+    fn of(claims: Vec<(Entry, Attachment)>, limit: usize, is_whole: bool) -> Self {
         let keys = keys_in(&claims, limit);
         let count = claims.len();
         let mut stale = 0;
-        claims.retain(|(entry, attachment)| {
+        let mut taken = Vec::new();
+        for (entry, attachment) in claims {
             stale += usize::from(attachment.is_stale());
-            if attachment.is_stale() { stale <= limit } else { keys.contains(&entry.key) }
-        });
-        Self { is_last: is_whole && claims.len() == count, claims }
+            let fits = if attachment.is_stale() { stale <= limit } else { keys.contains(&entry.key) };
+            if fits {
+                taken.push((entry, attachment));
+            }
+        }
+        Self { is_last: is_whole && taken.len() == count, claims: taken }
     }
 }
 

@@ -74,8 +74,10 @@ async fn bound_history(
     let lacks_space = cluster.host().scarce_bytes().is_some_and(|free| free / HISTORY_SHARE < max_bytes);
     let (point, reason) = if lacks_space {
         (Some(points.gc), "the disk is nearly full")
+    } else if bytes > max_bytes {
+        (history.point_for(max_bytes / 2), "it is above etcd.history-bytes")
     } else {
-        (history.point_for(max_bytes / 2).filter(|_| bytes > max_bytes), "it is above etcd.history-bytes")
+        return;
     };
     let Some(point) = point.filter(|point| *point > points.oldest_kept()) else { return };
     if cluster.oracle().advance_history(point).await.is_ok() {

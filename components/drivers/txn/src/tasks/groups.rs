@@ -61,16 +61,21 @@ struct Queue {
 impl Queue {
     /// The first commands that know the same of their region.
     fn take_group(&mut self) -> Option<(RequestHeader, Vec<Waiting>)> {
-        let header = self.commands.front().filter(|_| !self.has_group)?.0.header;
+        if self.has_group {
+            return None;
+        }
+        let header = self.commands.front()?.0.header;
         // No store checks `conf_ver`, so two callers may differ in it for ever.
         let checked = |header: &RequestHeader| (header.epoch.version, header.peer_id, header.term);
         let mut bytes = 0;
-        let fitting = self.commands.iter().take(MAX_GROUP_COMMANDS).take_while(|(queued, _)| {
-            let fits = checked(&queued.header) == checked(&header) && bytes < GROUP_BYTES;
+        let mut count = 0;
+        for (queued, _) in self.commands.iter().take(MAX_GROUP_COMMANDS) {
+            if checked(&queued.header) != checked(&header) || bytes >= GROUP_BYTES {
+                break;
+            }
             bytes += mvcc::command_bytes(&queued.command) + RANGE_BYTES * queued.command.ranges.len();
-            fits
-        });
-        let count = fitting.count();
+            count += 1;
+        }
         self.has_group = true;
         Some((header, self.commands.drain(..count).collect()))
     }
@@ -120,9 +125,12 @@ impl Groups {
     async fn drive(self: Arc<Self>) {
         let host = self.cluster.host();
         loop {
-            let wave: Vec<_> = {
+            let wave = {
                 let mut state = self.state.lock();
-                let wave = Vec::from_iter(state.queues.values_mut().filter_map(Queue::take_group));
+                let mut wave: Vec<(RequestHeader, Vec<Waiting>)> = Vec::new();
+                for queue in state.queues.values_mut() {
+                    wave.extend(queue.take_group());
+                }
                 state.is_driven = !wave.is_empty();
                 wave
             };
@@ -135,7 +143,10 @@ impl Groups {
                 host.spawn(async move {
                     let id = queue_of(&commands[0].0);
                     groups.serve(header, commands).await;
-                    groups.change(id, |queue| queue.has_group = false);
+                    groups.change(id, |queue| {
+                        assert!(queue.has_group, "a queue stays marked until its group has ended");
+                        queue.has_group = false;
+                    });
                     drop(running);
                 });
                 ended

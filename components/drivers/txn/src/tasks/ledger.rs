@@ -180,14 +180,14 @@ impl Account {
             self.keys = led.keys;
         }
         let written = led.written_keys.checked_sub(self.led.written_keys);
-        let writes = match written.filter(|_| led.region.epoch.version == self.led.region.epoch.version) {
-            Some(written) => {
+        let writes = match written {
+            Some(written) if led.region.epoch.version == self.led.region.epoch.version => {
                 let own = written.min(self.own_writes);
                 self.own_writes -= own;
                 written - own
             }
             // A merge brings the garbage of another region, and a new peer has not counted all writes.
-            None => {
+            _ => {
                 self.own_writes = 0;
                 // Another part of a split would count the same history.
                 self.history = HistorySize::default();

@@ -125,9 +125,10 @@ impl Tasks {
         let safe_points = self.mvcc.safe_points();
         let now = self.client.cluster().oracle().estimate();
         let last_walk = *self.reports.last_walk.lock();
+        let has_safe_point = safe_points.gc != Timestamp::ZERO;
         GcStatus {
             safe_points: SafePoints { gc: safe_points.gc, txn: safe_points.txn },
-            age: now.filter(|_| safe_points.gc != Timestamp::ZERO).map(|now| now.since(safe_points.gc)),
+            age: if has_safe_point { now.map(|now| now.since(safe_points.gc)) } else { None },
             last_walk: last_walk.map(|at| self.client.host().now().since(at)),
             trouble: self.reports.last_error(),
         }

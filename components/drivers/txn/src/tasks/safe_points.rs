@@ -42,7 +42,7 @@ impl InUse {
             let age = present.since(*used);
             age >= life_time / 2 || age.saturating_sub(now.since(*at)) >= life_time / 8
         };
-        self.uses.front().map(|(oldest, _)| *oldest).filter(|_| self.uses.iter().any(needs_barrier))
+        if self.uses.iter().any(needs_barrier) { self.uses.front().map(|(oldest, _)| *oldest) } else { None }
     }
 }
 
@@ -93,7 +93,9 @@ pub async fn run(cluster: ClusterSession, store: StoreId, mvcc: Mvcc, config: Gc
         reports.report(Task::Poll, error.map(|error| format!("the store cannot renew its safe points: {error}")));
         // The age must rise while the oracle is silent too, because an alert watches it.
         let gc = mvcc.safe_points().gc;
-        if let Some(now) = cluster.oracle().estimate().filter(|_| gc != Timestamp::ZERO) {
+        if let Some(now) = cluster.oracle().estimate()
+            && gc != Timestamp::ZERO
+        {
             mvcc.metrics().safe_point_age.set(now.since(gc).as_secs() as i64);
         }
         cluster.host().sleep(config.poll_period()).await;

@@ -38,8 +38,10 @@ pub fn encode<const N: usize>(numbers: [u64; N]) -> Bytes {
 }
 
 pub fn decode<const N: usize>(bytes: &[u8]) -> Result<[u64; N], Error> {
-    let numbers = <[[u8; 8]; N]>::try_from(bytes.as_chunks().0).ok().filter(|_| bytes.len() == 8 * N);
-    Ok(numbers.ok_or_else(|| Error::aborted("a command of a lease is malformed"))?.map(u64::from_be_bytes))
+    match <[[u8; 8]; N]>::try_from(bytes.as_chunks().0) {
+        Ok(numbers) if bytes.len() == 8 * N => Ok(numbers.map(u64::from_be_bytes)),
+        _ => Err(Error::aborted("a command of a lease is malformed")),
+    }
 }
 
 fn grant<'a>(_: &'a Leases, txn: &'a Transaction, argument: Bytes) -> Answering<'a> {
