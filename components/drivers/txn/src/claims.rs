@@ -1,4 +1,12 @@
-//! Whether a key is still attached to its lease (X9, X14, X16).
+//! Decides whether a key is still attached to its lease (X9, X14, X16).
+//!
+//! A leased put writes two records. The *entry* `k/id/key` adds the key to the lease's *list*. The *ownership record*
+//! `o/key` has the lease's id and the hash of the value. A later plain put or delete *frees* the key from the lease,
+//! but touches neither record. So a reader must compare the records with the key itself. For that, an entry may also
+//! name the key's *writer*: the start timestamp of the transaction that has put the key.
+//!
+//! The etcd port also writes *tickets*: entries without an ownership record. Each value of that port names its lease,
+//! and that decides for a ticket.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,36 +19,37 @@ use crate::error::Error;
 use crate::lease_records::{Entry, LeaseId, Ownership, Records, Reserved, Writer};
 use crate::snapshot::{Pairs, Snapshot};
 
-/// How many values of leased keys are in memory at a time.
+/// The most values of leased keys that are read at a time, which bounds the memory.
 const VALUES_AT_A_TIME: usize = 64;
 
 /// Whether a key in a lease's list is still attached to that lease.
 #[derive(PartialEq, Eq)]
 pub enum Attachment {
-    /// The key has the value that it has got with this lease.
+    /// The key still has the value that was put with this lease.
     Holds,
     /// A plain write has replaced or deleted that value.
     Overwritten,
     /// The key has another lease, or none.
     Moved,
-    /// The lease has reserved the key, and the key has no newer value. This value comes back.
+    /// A worker has reserved the key: it has deleted the key, and kept its value in the entry (T35). The key has no
+    /// newer value, so the end of the lease puts this value back.
     Reserves(Bytes),
 }
 
 impl Attachment {
-    /// The attachment of a ticket whose key names this lease, or none.
+    /// Returns the attachment of a ticket. `named` is the lease that the key's value names, if any.
     pub fn of_ticket(ticket: &Entry, named: Option<u64>) -> Self {
         if named == Some(ticket.lease.0) || planted!("revoke-trusts-list") { Self::Holds } else { Self::Moved }
     }
 
-    /// Whether the entry stands for nothing.
+    /// Returns whether the entry is outdated, so that the end of its lease leaves the key alone.
     pub fn is_stale(&self) -> bool {
         matches!(self, Self::Overwritten | Self::Moved)
     }
 }
 
-/// Some pairs of the lists of leases, and whether the leases still have those keys. A ticket and a plain entry of one
-/// key are judged each alone.
+/// Takes stored entries of the leases' lists, as keys and values. Returns each entry with whether its lease still has
+/// the key. If a key has both a ticket and a plain entry, each is checked separately.
 pub async fn claims(snapshot: &Snapshot, listed: &[(Bytes, Bytes)]) -> Result<Vec<(Entry, Attachment)>, Error> {
     let records = snapshot.cluster.lease_records()?;
     let mut claims = Vec::new();
@@ -73,7 +82,7 @@ pub async fn claims(snapshot: &Snapshot, listed: &[(Bytes, Bytes)]) -> Result<Ve
     Ok(claims)
 }
 
-/// Those of the keys that the end of a lease would delete, each with that lease.
+/// Returns those of `keys` that the end of a lease would delete, each with that lease.
 pub async fn leased(snapshot: &Snapshot, mut keys: Vec<Bytes>) -> Result<Vec<(Bytes, LeaseId)>, Error> {
     let records = snapshot.cluster.lease_records()?;
     keys.retain(|key| key.len() <= records.longest_key());
@@ -82,8 +91,9 @@ pub async fn leased(snapshot: &Snapshot, mut keys: Vec<Bytes>) -> Result<Vec<(By
     Ok(judged.into_iter().filter_map(|(key, lease)| Some((key, lease?))).collect())
 }
 
-/// Some pairs of a snapshot, without the records `o/key` of freed keys. A copy has other timestamps, so such a record
-/// would hold there again (K20).
+/// Removes the ownership records of freed keys from pairs of a snapshot, for a backup or an export. A restored copy has
+/// other timestamps, so only the hash decides there. If a freed key had the same value again, such a record would
+/// attach it to the lease again (K20).
 #[doc(hidden)]
 pub async fn without_freed(snapshot: &Snapshot, mut pairs: Pairs) -> Result<Pairs, Error> {
     let Ok(own) = snapshot.cluster.lease_records() else { return Ok(pairs) };
@@ -98,7 +108,8 @@ pub async fn without_freed(snapshot: &Snapshot, mut pairs: Pairs) -> Result<Pair
     Ok(pairs)
 }
 
-/// For each record `o/key` among some pairs: the key, and its lease if the record still holds.
+/// Checks each ownership record among `pairs`. Returns the key that the record is about, with its lease, or with `None`
+/// if the key has been freed.
 #[doc(hidden)]
 pub async fn judge_ownerships(
     snapshot: &Snapshot,
@@ -123,10 +134,13 @@ pub async fn judge_ownerships(
     Ok(judged)
 }
 
-/// Whether a key has the write that it has got with its lease. `found` has values with their writers.
+/// Returns whether a key's newest version is still the one that was put with its lease. `found` maps the key and its
+/// entry to their values, each with the start timestamp of its writer. That timestamp is zero from a store of release
+/// 0.3.
 fn holds(found: &BTreeMap<Bytes, (Bytes, Timestamp)>, entry: &Bytes, key: &Bytes, ownership: Ownership) -> bool {
     let Some((value, last)) = found.get(key) else { return false };
-    // After a restore the entry names a writer that is not its own. Only the value can decide then.
+    // A restore rewrites the entry with a new timestamp, so the writer that the entry names is no longer the entry's
+    // own writer. Only the hash of the value can decide then.
     let named = found.get(entry).and_then(|(entry, own)| Writer::decode(entry).filter(|named| named.0 == *own));
     let is_rewritten = last.get() != 0 && named.is_some_and(|named| named.0 != *last);
     !is_rewritten && ownership == Ownership::new(ownership.lease, value)

@@ -1,4 +1,18 @@
-//! The records of key leases and of locks (X9). `docs/internals/format.md` has their bytes.
+//! The keys and values in which key leases and locks are stored (X9). `docs/internals/format.md` has their bytes.
+//!
+//! All records are ordinary transactional keys below one prefix:
+//!
+//! | key | name | content |
+//! |---|---|---|
+//! | `l/id` | | The key exists while the lease lives. |
+//! | `r/id` | TTL record, or `countdown` | The time to live (TTL), and the remaining time. |
+//! | `k/id/key` | entry | One key of the lease. All entries of a lease are its *list*. |
+//! | `o/key` | ownership record | The lease of a key, and the hash of the key's value. |
+//! | `q/name/id` | place | One contender in the queue of a lock. |
+//!
+//! With RBAC, applications keep their leases below separate prefixes. Each such prefix is a *space*. The *reaper* is
+//! the task that revokes expired leases. `put_for` is the put with a TTL: it lets keys that end at about the same time
+//! use one *shared lease*.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -16,15 +30,16 @@ use xxhash_rust::xxh3::xxh3_128;
 pub const MIN_LEASE_TTL: Duration = Duration::from_secs(1);
 /// The longest time to live of a lease: about 285 years, as in etcd.
 pub const MAX_LEASE_TTL: Duration = Duration::from_secs(9_000_000_000);
-/// The most leases below one prefix. A reaper with a seat keeps all of them in its memory.
+/// The most leases below one prefix. The bound exists because a reaper keeps all of them in its memory.
 pub const MAX_LEASES: usize = 1_000_000;
-/// The most leases of `put_for` that a process remembers.
+/// The most shared leases that a process remembers for later calls of `put_for`.
 const MAX_SHARED_LEASES: usize = 256;
-/// No transaction joins a lease of `put_for` with so many keys, so that its revoke is short.
+/// No further transaction joins a shared lease that has this number of keys, so that its revoke is short.
 const MAX_SHARED_KEYS: usize = 1000;
-/// The first byte of each value that has fields.
+/// The format version, which is the first byte of each value that has fields.
 const VERSION: u8 = 1;
-/// In a ticket this stands for the prefix of the etcd port's keys. It has the same length.
+/// In a ticket (see `Records::ticket`), this replaces `etcd/k/`, the prefix of the etcd port's keys. Both have the same
+/// length.
 const TICKET: &[u8] = b"etcd/t/";
 
 /// The name of a lease in the whole cluster.
@@ -37,15 +52,16 @@ impl fmt::Display for LeaseId {
     }
 }
 
-/// The records below one prefix, and what this process knows of them.
+/// Builds the keys of the records below one prefix, and holds what this process knows of those leases.
 #[doc(hidden)]
 pub struct Records {
     prefix: Bytes,
-    /// How many leases the reapers count. This process has it from its own reaper, or from a server.
+    /// How many leases exist, as the reapers last reported. This process has the number from its own reaper, or from a
+    /// server.
     pub counted: AtomicUsize,
-    /// At this count, grants are refused. Tests lower it.
+    /// Grants are refused when `counted` has reached this number. Tests lower it.
     pub limit: AtomicUsize,
-    /// The committed leases of `put_for`, the newest first.
+    /// The shared leases that this process has granted and committed, the newest first.
     shared: Mutex<VecDeque<SharedLease>>,
 }
 
@@ -62,27 +78,28 @@ impl Records {
         key.starts_with(&self.prefix)
     }
 
-    /// The prefix of a record: this one, or that of another space (J14). `None` for any other key.
+    /// Returns the prefix of the space in which `key` lies: this prefix, or that of another space (J14). Returns `None`
+    /// for a key outside of all spaces.
     pub fn space_of<'a>(&self, key: &'a [u8]) -> Option<&'a [u8]> {
         if self.is_record(key) { Some(&key[..self.prefix.len()]) } else { named_space_of(key) }
     }
 
-    /// The keys of all those other spaces.
+    /// Returns the key range in which the other spaces lie.
     pub fn all_spaces() -> KeyRange {
         KeyRange::prefix(SPACES)
     }
 
-    /// The same as [`space_of`](Self::space_of), only for the records `r/`.
+    /// Like [`space_of`](Self::space_of), but returns `None` unless `key` is a TTL record.
     pub fn space_of_countdown<'a>(&self, key: &'a [u8]) -> Option<&'a [u8]> {
         self.space_of(key).filter(|space| key[space.len()..].starts_with(b"r/"))
     }
 
-    /// The same for the records `o/`.
+    /// Like `space_of`, but returns `None` unless `key` is an ownership record.
     pub fn space_of_ownership<'a>(&self, key: &'a [u8]) -> Option<&'a [u8]> {
         self.space_of(key).filter(|space| key[space.len()..].starts_with(b"o/"))
     }
 
-    /// Whether a pair is an entry of any space that names the writer of its key (X14).
+    /// Returns whether a pair is an entry, of any space, whose value names the transaction that has put its key (X14).
     pub fn names_writer(&self, key: &[u8], value: &[u8]) -> bool {
         self.space_of(key).is_some_and(|space| key[space.len()..].starts_with(b"k/")) && Writer::decode(value).is_some()
     }
@@ -91,7 +108,7 @@ impl Records {
         [&self.prefix[..], &parts.concat()].concat().into()
     }
 
-    /// `l/id` exists while the lease lives. Only the grant and the revoke write it.
+    /// Returns the key `l/id`, which exists while the lease lives. Only the grant and the revoke write it.
     pub fn living(&self, id: LeaseId) -> Bytes {
         self.key(&[b"l/", &id.0.to_be_bytes()])
     }
@@ -100,7 +117,7 @@ impl Records {
         KeyRange::prefix(self.key(&[b"l/"]))
     }
 
-    /// `r/id` has the lease's [`Countdown`].
+    /// Returns the key `r/id`, whose value is the lease's [`Countdown`].
     pub fn countdown(&self, id: LeaseId) -> Bytes {
         self.key(&[b"r/", &id.0.to_be_bytes()])
     }
@@ -109,12 +126,14 @@ impl Records {
         KeyRange::prefix(self.key(&[b"r/"]))
     }
 
-    /// `r/` exists while a restore or an import holds countdowns back (X15).
+    /// Returns the key `r/`, which exists while a restore or an import is unfinished. Both write the TTL records last,
+    /// so that no lease expires before all of its keys are there (X15).
     pub fn unfinished(&self) -> Bytes {
         self.key(&[b"r/"])
     }
 
-    /// A countdown whose rest counts from `now`. Any other value stays as it is.
+    /// Returns a restored TTL record, changed so that its remaining time counts from `now`. A value that is no TTL
+    /// record stays as it is.
     pub fn resumed(record: Bytes, now: Timestamp) -> Bytes {
         Countdown::decode(&record).map_or(record, |countdown| Countdown { written: now, ..countdown }.encode().into())
     }
@@ -123,18 +142,21 @@ impl Records {
         KeyRange::prefix(self.key(&[b"k/"]))
     }
 
-    /// `k/id/key` lists a key of the lease. It is empty, or has a [`Writer`] or a [`Reserved`] value.
+    /// Returns the key `k/id/key`, the entry for one key of the lease. Its value is empty, a [`Writer`] or a
+    /// [`Reserved`].
     pub fn listed(&self, id: LeaseId, key: &[u8]) -> Bytes {
         self.key(&[b"k/", &id.0.to_be_bytes(), key])
     }
 
-    /// Whether the lists may have tickets, and stale entries in any number (X16). In another space a user could forge a
-    /// ticket for a key of the etcd port.
+    /// Returns whether the lists may have tickets, and so any number of entries whose keys no longer have the lease
+    /// (X16). Only the etcd port's prefix has tickets. In another space, a user could forge a ticket for a key of that
+    /// port.
     pub fn has_tickets(&self) -> bool {
         self.prefix == seals::LEASES
     }
 
-    /// `k/id/etcd/t/KEY` says that the key `etcd/k/KEY` may have the lease. `None` for a key that can have no ticket.
+    /// Returns the key of a *ticket*, `k/id/etcd/t/KEY`: an entry that is written ahead of a put, and says that
+    /// `etcd/k/KEY` may have the lease. Returns `None` for a key that can have no ticket.
     pub fn ticket(&self, id: LeaseId, key: &[u8]) -> Option<Bytes> {
         if !self.has_tickets() {
             return None;
@@ -143,7 +165,7 @@ impl Records {
         Some(self.key(&[b"k/", &id.0.to_be_bytes(), TICKET, key]))
     }
 
-    /// The parts of a record `k/id/key`.
+    /// Parses the key of an entry or a ticket. Returns `None` if the key is too short.
     pub(crate) fn entry(&self, name: &Bytes) -> Option<Entry> {
         let (id, key) = name.get(self.prefix.len() + "k/".len()..)?.split_first_chunk()?;
         let of_ticket = key.strip_prefix(TICKET).filter(|_| self.has_tickets() && !planted!("revoke-needs-ownership"));
@@ -155,65 +177,69 @@ impl Records {
         })
     }
 
-    /// The longest key that can have a lease.
+    /// Returns the length of the longest key that can have a lease. The key's entry must fit the limit of keys too.
     pub fn longest_key(&self) -> usize {
         mvcc::MAX_KEY_BYTES.saturating_sub(self.listed(LeaseId(0), &[]).len())
     }
 
-    /// `o/key` has the key's [`Ownership`].
+    /// Returns the key `o/key`, whose value is the key's [`Ownership`].
     pub fn ownership(&self, key: &[u8]) -> Bytes {
         self.key(&[b"o/", key])
     }
 
-    /// Those records for all keys of a range.
+    /// Returns the range of the ownership records of all keys in a range.
     pub fn ownerships(&self, keys: &KeyRange) -> KeyRange {
         let end = keys.end_bound().map_or_else(|| KeyRange::prefix(self.ownership(&[])).end, |end| self.ownership(end));
         KeyRange::new(self.ownership(&keys.start), end)
     }
 
-    /// The records of a new lease without an owner, for a writer beside which no reaper runs (M4).
+    /// Returns the records of a new lease that no user owns. The restore of an etcd snapshot writes them directly,
+    /// which is safe because no reaper runs yet (M4).
     pub fn of_grant(&self, id: LeaseId, ttl: Duration, now: Timestamp) -> [(Bytes, Bytes); 2] {
         [(self.living(id), Bytes::new()), (self.countdown(id), Countdown::full(ttl, now).encode().into())]
     }
 
-    /// The same for a key of that lease.
+    /// Returns the entry and the ownership record that attach a key to a lease from `of_grant`.
     pub fn of_attachment(&self, id: LeaseId, key: &[u8], value: &[u8]) -> [(Bytes, Bytes); 2] {
         [(self.listed(id, key), Bytes::new()), (self.ownership(key), Ownership::new(id, value).encode().into())]
     }
 
-    /// The lease of a record `r/id`, and what a renewal gives it. That is zero if the lease has ended.
+    /// Decodes a TTL record. Returns its lease, and the time that a keep-alive gives, which is zero if the lease has
+    /// ended.
     pub fn granted(key: &[u8], record: &[u8]) -> Option<(LeaseId, Duration)> {
         let countdown = Countdown::decode(record)?;
         Some((id_in(key)?, if countdown.has_ended() { Duration::ZERO } else { countdown.ttl }))
     }
 
-    /// The lease of a record `o/key`, if the record holds for this value of its key.
+    /// Decodes an ownership record. Returns its lease if the record's hash fits `value`.
     pub fn owner(record: &[u8], value: &[u8]) -> Option<LeaseId> {
         let ownership = Ownership::decode(record)?;
         (ownership == Ownership::new(ownership.lease, value)).then_some(ownership.lease)
     }
 
-    /// The queue of a lock. The length keeps the queues of `a` and of `ab` apart.
+    /// Returns the prefix of the queue of a lock. The prefix has the name's length, which keeps the queues of `a` and
+    /// of `ab` apart.
     pub fn queue(&self, name: &[u8]) -> Bytes {
         self.key(&[b"q/", &(name.len() as u16).to_be_bytes(), name])
     }
 
-    /// A place in the queue of a lock.
+    /// Returns the key of a contender's place in the queue of a lock.
     pub fn place(&self, name: &[u8], id: LeaseId) -> Bytes {
         [&self.queue(name)[..], &id.0.to_be_bytes()].concat().into()
     }
 
-    /// Counts one more key in a shared lease that the snapshot at `at` has, and that ends within `ends`.
+    /// Finds a shared lease that has room, that the snapshot at `at` shows, and that ends between the two moments of
+    /// `ends`. Counts one more key in that lease, and returns its id.
     pub fn join_shared(&self, ends: (Instant, Instant), at: Timestamp) -> Option<LeaseId> {
         SharedLease::join(self.shared.lock().iter_mut().filter(|lease| lease.committed <= at), ends)
     }
 
-    /// Counts a further key of a transaction that has joined a lease.
+    /// Counts a further key in a shared lease that the transaction has joined before.
     pub fn count_shared(&self, id: LeaseId) {
         SharedLease::count(self.shared.lock().iter_mut(), id);
     }
 
-    /// Offers the leases of a committed transaction to later ones.
+    /// Offers the shared leases that a committed transaction has granted to later transactions.
     pub(crate) fn share(&self, leases: Vec<SharedLease>, committed: Timestamp) {
         let mut shared = self.shared.lock();
         leases.into_iter().for_each(|lease| shared.push_front(SharedLease { committed, ..lease }));
@@ -225,22 +251,22 @@ impl Records {
     }
 }
 
-/// An entry in the list of a lease.
+/// A parsed entry in the list of a lease.
 pub struct Entry {
-    /// The key of the record.
+    /// The key under which the entry is stored.
     pub name: Bytes,
     pub lease: LeaseId,
-    /// The key that it lists.
+    /// The user's key that the entry lists.
     pub key: Bytes,
     pub is_ticket: bool,
 }
 
-/// The id at the end of `l/id`, of `r/id` or of a place.
+/// Returns the id at the end of the key `l/id`, of `r/id`, or of a place in a lock's queue.
 pub fn id_in(key: &[u8]) -> Option<LeaseId> {
     key.last_chunk().map(|id| LeaseId(u64::from_be_bytes(*id)))
 }
 
-/// A lease that `put_for` has granted. It is never renewed.
+/// A lease that `put_for` has granted, and that later keys may share. It gets no keep-alives.
 pub struct SharedLease {
     id: LeaseId,
     /// The lease lives at least until this moment.
@@ -250,19 +276,19 @@ pub struct SharedLease {
 }
 
 impl SharedLease {
-    /// A lease with its first key, in a transaction that is still open.
+    /// Returns a lease with its first key, for a transaction that has not committed yet.
     pub fn new(id: LeaseId, end: Instant) -> Self {
         Self { id, end, keys: 1, committed: Timestamp::MAX }
     }
 
-    /// Counts one more key in a lease, also in a full one.
+    /// Counts one more key in the lease `id`, even if that lease is full.
     pub fn count<'a>(mut leases: impl Iterator<Item = &'a mut Self>, id: LeaseId) {
         if let Some(lease) = leases.find(|lease| lease.id == id) {
             lease.keys += 1;
         }
     }
 
-    /// Counts one more key in the first lease that has room, and that ends between the two moments.
+    /// Counts one more key in the first lease that has room, and that ends between the two moments. Returns that lease.
     pub fn join<'a>(mut leases: impl Iterator<Item = &'a mut Self>, ends: (Instant, Instant)) -> Option<LeaseId> {
         let lease = leases.find(|lease| lease.keys < MAX_SHARED_KEYS && (ends.0..=ends.1).contains(&lease.end))?;
         lease.keys += 1;
@@ -270,23 +296,25 @@ impl SharedLease {
     }
 }
 
-/// The value of `r/id`.
+/// The TTL record of a lease: the value of `r/id`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Countdown {
-    /// What each renewal gives.
+    /// The time that each keep-alive gives.
     pub ttl: Duration,
-    /// What was left when this record was written, with its credit (X13). Zero if the lease has ended, and some of its
-    /// keys remain.
+    /// The remaining time when this record was written. It exceeds `ttl` if the keep-alive has stored *TTL slack*:
+    /// extra time that lets the leader answer the next keep-alives from memory (X13). Zero means that the lease has
+    /// ended, and that some of its keys are still to be deleted.
     pub left: Duration,
-    /// The start timestamp of the grant or of the last renewal. It only names that renewal, and is never read as a
-    /// time.
+    /// The start timestamp of the grant or of the last written keep-alive. It only identifies that write, and is never
+    /// read as a time.
     pub renewal: Timestamp,
-    /// The start timestamp of this record's transaction. Only estimates use it.
+    /// The start timestamp of the transaction that has written this record. Only estimates of the remaining time use
+    /// it.
     pub written: Timestamp,
 }
 
 impl Countdown {
-    /// The record of a grant or a renewal.
+    /// Returns the record of a grant or a keep-alive, with the whole TTL left.
     pub fn full(ttl: Duration, start_ts: Timestamp) -> Self {
         Self { ttl, left: ttl, renewal: start_ts, written: start_ts }
     }
@@ -295,12 +323,13 @@ impl Countdown {
         self.left.is_zero()
     }
 
-    /// The time between two checkpoints (X11).
+    /// Returns the time between two *checkpoints*: writes of the remaining time by a reaper, so that a restarted reaper
+    /// does not give the whole TTL again (X11).
     pub fn checkpoint_period(&self) -> Duration {
         (self.ttl / 32).clamp(Duration::from_secs(60), Duration::from_secs(3600))
     }
 
-    /// Rounds times up to milliseconds.
+    /// Encodes the record. Durations are rounded up to milliseconds.
     pub fn encode(&self) -> Vec<u8> {
         let millis = |time: Duration| time.as_nanos().div_ceil(1_000_000) as u64;
         let mut bytes = vec![VERSION];
@@ -318,7 +347,7 @@ impl Countdown {
     }
 }
 
-/// The value of `o/key`: the lease of a key, and the value that the key has got with the lease.
+/// The value of `o/key`: the lease of a key, and the hash of the value that was put with that lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ownership {
     pub lease: LeaseId,
@@ -340,8 +369,8 @@ impl Ownership {
     }
 }
 
-/// The value of `k/id/key` that ties the lease to one write of the key: the start timestamp of that transaction.
-/// Release 0.3 takes it for an empty value.
+/// A value of `k/id/key`: the start timestamp of the transaction that has put the key. It attaches the lease to that
+/// one write, so any later write frees the key. Release 0.3 treats this value as an empty one.
 pub struct Writer(pub Timestamp);
 
 impl Writer {
@@ -356,7 +385,8 @@ impl Writer {
     }
 }
 
-/// The value of `k/id/key` for a key that comes back at the end of the lease (T35).
+/// A value of `k/id/key` for a key that a worker has reserved: the key is deleted, and gets this value back when the
+/// lease ends (T35).
 pub struct Reserved(pub Bytes);
 
 impl Reserved {

@@ -1,5 +1,12 @@
-//! Lease keep-alives that the leader answers from memory (X13). One write stores the TTL plus a *credit* of 60 s, so a
-//! new leader ends no lease early.
+//! Lease keep-alives that a region leader answers from memory (X13).
+//!
+//! A written keep-alive stores the lease's time to live (TTL) plus 60 s of *TTL slack* (`credit` in the code) in the
+//! lease's TTL record. For the next 50 s the slack is *open*: the leader answers further keep-alives without a write,
+//! and only keeps a *note* of the last one. If the leader dies with its notes, the stored time still covers them, so no
+//! lease ends early.
+//!
+//! A *reaper*, a task that revokes expired leases, asks the leader about these notes before a revoke. The notes belong
+//! to one *tenure*: the leadership of one range in one term.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -10,35 +17,41 @@ use parking_lot::Mutex;
 use types::range::copied;
 use types::{Instant, Timestamp, planted};
 
-/// A renewal with a credit stores so much more than its lease's time to live.
+/// The TTL slack: the time that a written keep-alive stores in addition to its lease's time to live.
 pub const CREDIT: Duration = Duration::from_secs(60);
-/// The leader uses this part of a credit. The rest is for unequal clocks.
+/// For how long after the write the leader answers keep-alives from memory. The rest of the slack is a margin for
+/// unequal clocks.
 const OPEN_FOR: Duration = Duration::from_secs(50);
-/// A note goes when its last renewal is a time to live old, or so old. Its lease may have been revoked.
+/// A note is dropped when its last keep-alive is one TTL old, or at this age if that comes first. The bound is needed
+/// because a revoke removes no note.
 const MEMORY: Duration = Duration::from_secs(3600);
-/// The most notes, and the longest key of a note. Further renewals are written.
+/// The most notes of a tenure. A keep-alive without a note is written.
 const MAX_NOTES: usize = 256 << 10;
+/// The longest key of a TTL record that gets a note.
 const MAX_NOTE_BYTES: usize = 64;
 
 #[derive(Default)]
 pub(crate) struct Credits {
-    /// The tenure's first request. No earlier tenure has answered a renewal that was called after this moment.
+    /// When the tenure's first request arrived. No earlier tenure has answered a keep-alive that was sent after this
+    /// moment.
     began: OnceLock<Instant>,
     notes: Mutex<Notes>,
 }
 
 #[derive(Default)]
 struct Notes {
-    /// By the plain key of the lease's record.
+    /// The notes by the key of the lease's TTL record, without the MVCC encoding.
     by_key: BTreeMap<Bytes, Note>,
     next_sweep: Instant,
 }
 
 struct Note {
-    /// The version of the record that has the credit.
+    /// The commit timestamp of the TTL record that stores the slack.
     version: Timestamp,
     ttl_ms: u64,
+    /// Keep-alives are answered from memory until this moment.
     open_until: Instant,
+    /// When the last keep-alive arrived.
     renewed_at: Instant,
 }
 
@@ -47,7 +60,9 @@ impl Credits {
         self.began.get_or_init(|| now);
     }
 
-    /// Call it before the version is written: a reaper counts from the moment at which it sees that version.
+    /// Opens the slack of a keep-alive that will be written at `version`. `answer` is that keep-alive's answer: the TTL
+    /// in milliseconds. Call this before the write. A reaper counts from the moment at which it sees the new version,
+    /// so the leader's 50 s must begin earlier.
     pub(crate) fn open(&self, key: &Bytes, version: Timestamp, answer: &Bytes, now: Instant) {
         let Ok(ttl_ms) = answer[..].try_into().map(u64::from_be_bytes) else { return };
         let Notes { by_key, next_sweep } = &mut *self.notes.lock();
@@ -61,7 +76,8 @@ impl Credits {
         }
     }
 
-    /// Counts a renewal and gives its answer, if the newest version of the record has an open credit.
+    /// Notes a keep-alive and returns its answer, if `version`, the newest version of the TTL record, has open slack.
+    /// After `None` the keep-alive must be written.
     pub(crate) fn renew(&self, key: &[u8], version: Timestamp, now: Instant) -> Option<Bytes> {
         let mut notes = self.notes.lock();
         let note = notes.by_key.get_mut(key).filter(|note| now < note.open_until)?;
@@ -72,19 +88,21 @@ impl Credits {
         Some(copied(note.ttl_ms.to_be_bytes()))
     }
 
-    /// How long the last renewal still keeps its lease. Zero closes the credit, because a revoke may follow.
+    /// Returns how long a lease still lives by its last noted keep-alive. An answer of zero closes the slack, because a
+    /// revoke may follow, and only a written keep-alive conflicts with that revoke.
     pub(crate) fn left(&self, key: &[u8], ttl: Duration, now: Instant) -> Duration {
         let mut notes = self.notes.lock();
         let Some(note) = notes.by_key.get_mut(key) else { return Duration::ZERO };
         let left = ttl.saturating_sub(now.since(note.renewed_at));
         if left.is_zero() && !planted!("credit-stays-open") {
-            // The note stays: a late question may be about an earlier lease with this id, and with a shorter time.
+            // Keep the note itself. This may be a delayed request about an earlier lease with the same id and a shorter
+            // TTL, and the present lease still needs its last keep-alive.
             note.open_until = Instant::ORIGIN;
         }
         left
     }
 
-    /// The notes have all renewals of this last time that still keep a lease.
+    /// Returns how far back this leader's record of keep-alives is complete.
     pub(crate) fn known(&self, now: Instant) -> Duration {
         self.began.get().map_or(Duration::ZERO, |began| now.since(*began).min(MEMORY))
     }

@@ -1,7 +1,10 @@
-//! How a leader shares out the work of the reapers, the tasks that revoke expired leases. Three reapers have a *seat*,
-//! and count the leases (X20). One at a time has the *turn* to revoke a lease (X21).
+//! How a region leader shares out the work of the *reapers*. Each store runs one such task, which revokes expired
+//! leases. Only the three reapers with a *reaper slot* (`seat` in the code) watch the leases' TTL records and track
+//! expiry (X20). And only one reaper at a time has the *turn* to revoke a certain lease (X21). Each key prefix with
+//! leases has its own slots.
 //!
-//! Both are advice. When a tenure ends or a bound is reached, more reapers work, and X10 keeps that safe.
+//! Slots and turns only save work, and are kept only in memory. When the leader changes or a bound is reached, more
+//! reapers work. That is safe, because a revoke is a transaction that checks the TTL record again (X10).
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -13,12 +16,14 @@ use types::{Instant, planted};
 
 use crate::renewals::{Name, name};
 
-/// A reaper loses its seat or its turn when it has not asked for so long.
+/// A reaper loses its slot or its turn when it has sent no request for this time.
 pub const REAPER_SILENCE: Duration = Duration::from_secs(3);
-/// Two reapers may die, and the third one still knows how long each lease has left.
+/// The slots of one prefix. With three, two reapers may die, and the third one still knows how long each lease has
+/// left.
 const SEATS: usize = 3;
-/// The most prefixes with seats, and the most turns. Beyond that, each reaper gets what it asks for.
+/// The most prefixes whose slots are remembered. A reaper of a further prefix always gets a slot.
 const MAX_PREFIXES: usize = 1024;
+/// The most turns that are remembered. A reaper that asks for a further turn always gets it.
 const MAX_TURNS: usize = 64 << 10;
 
 #[derive(Default)]
@@ -26,19 +31,21 @@ pub(crate) struct Reapers(Mutex<Notes>);
 
 #[derive(Default)]
 struct Notes {
-    /// By the start of a prefix's countdowns, the first seat first.
+    /// The holders of each prefix's slots, in the order of the slots. The key is the start of the prefix's TTL records.
     seats: BTreeMap<Name, Vec<Holder>>,
-    /// By a lease's countdown: the reaper, and the end of its turn.
+    /// For each lease's TTL record: the reaper that has the turn, and the end of that turn.
     turns: BTreeMap<Name, (u64, Instant)>,
     next_sweep: Instant,
 }
 
 struct Holder {
     reaper: u64,
+    /// Whether the reaper runs at the leader's own store.
     is_at_leader: bool,
+    /// How many leases the reaper tracks.
     leases: u64,
     heard_at: Instant,
-    /// For how long it had counted at `heard_at`.
+    /// For how long the reaper had held a slot at `heard_at`, its last request.
     counted_for: Duration,
 }
 
@@ -63,8 +70,9 @@ impl Notes {
 }
 
 impl Reapers {
-    /// The leader's own reaper has the first seat, because its revokes need the fewest messages. The other seats go to
-    /// those that have counted longest: a new holder begins each count anew (X11).
+    /// Answers a request for a slot. The reaper at the leader's own store gets the first slot, because its revokes need
+    /// the fewest messages. The other slots go to the reapers that have held one longest, because a new holder gives
+    /// each lease its stored time again (X11).
     pub(crate) fn seat(&self, request: &SeatRequest, now: Instant) -> SeatResponse {
         let SeatRequest { reaper, is_at_leader, leases, counted_ms, .. } = *request;
         let mut notes = self.0.lock();
@@ -72,7 +80,8 @@ impl Reapers {
         let prefix = name(&request.key);
         let mut holders = notes.seats.remove(&prefix).unwrap_or_default();
         holders.retain(|holder| !holder.is_silent(now));
-        // The first claim stays. Otherwise the delays of messages would swap two holders of about the same age.
+        // For a known holder, keep the seniority from its first request, and ignore the one that it reports now.
+        // Otherwise the delays of messages would swap two holders of about the same age.
         let noted = holders.extract_if(.., |holder| holder.reaper == reaper).next().map(|holder| holder.seniority(now));
         if !(planted!("election-unseats-all") && noted.is_none() && counted_ms > 0) {
             let counted_for = noted.unwrap_or(Duration::from_millis(counted_ms));
@@ -91,7 +100,8 @@ impl Reapers {
         response
     }
 
-    /// Gives a reaper the turn for a lease, or renews it. If another reaper has the turn, returns the rest of it.
+    /// Gives a reaper the turn for a lease, or renews its turn, and returns zero. If another reaper has the turn,
+    /// returns the time that this turn still lasts.
     pub(crate) fn take_turn(&self, countdown: &[u8], reaper: u64, now: Instant) -> Duration {
         let mut notes = self.0.lock();
         notes.sweep(now);
@@ -125,14 +135,14 @@ mod tests {
     fn the_leaders_reaper_and_the_oldest_holders_have_the_seats() {
         let reapers = Reapers::default();
         let seat = |request, millis| reapers.seat(&request, at(millis)).seat;
-        // In a new tenure, newcomers ask before the holders of the last one.
+        // After a change of leader, reapers without a slot ask before the former holders do.
         assert_eq!([1, 2, 3, 4].map(|reaper| seat(request(reaper, 0), reaper)), [1, 2, 3, 0]);
         assert_eq!([seat(request(5, 7000), 10), seat(request(6, 9000), 10), seat(request(7, 8000), 10)], [1, 1, 2]);
         assert_eq!(seat(request(1, 1000), 1000), 0);
         assert_eq!(seat(SeatRequest { is_at_leader: true, ..request(8, 0) }, 1000), 1);
         assert_eq!([seat(request(5, 8000), 1010), seat(request(7, 99_000), 1010)], [0, 3]);
         assert_eq!(seat(SeatRequest { key: "other/r/".into(), ..request(5, 0) }, 1010), 1);
-        // The reaper 6 is silent.
+        // Reaper 6 has stopped asking, and loses its slot after three seconds.
         assert_eq!([seat(request(5, 0), 3009), seat(request(5, 0), 3010)], [0, 3]);
     }
 

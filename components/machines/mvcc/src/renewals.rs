@@ -1,4 +1,8 @@
-//! The renewals of leases that have arrived at a store, and are not written (X12).
+//! Remembers the lease keep-alives that have arrived at a store, but are not written yet (X12).
+//!
+//! A slow or full disk can delay a keep-alive beyond its lease's time to live. So the task that revokes expired leases
+//! first asks the leader when the last keep-alive arrived. An entry here only delays a revoke, so it may be lost. A
+//! lease is identified by the key of its TTL record.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,19 +12,21 @@ use types::Instant;
 
 use crate::key;
 
-/// One for each lease that a prefix may have.
+/// The most arrivals that are remembered: about as many as one key prefix may have leases.
 const MAX_ARRIVALS: usize = 1 << 20;
-/// A name has so many bytes of its key: more than the prefix of any space.
+/// The most bytes of a key that a `Name` keeps. This is more than the longest prefix that an application's leases can
+/// have.
 const NAME_BYTES: usize = 288;
 
-/// The hash and the start of a record's key. A user of another prefix could choose a key with the same hash (J13).
+/// A short form of the key of a TTL record: its hash and its first bytes. The hash alone is not enough: a user with
+/// another prefix could choose a key with the same hash, and so keep a foreign lease alive (J13).
 pub(crate) type Name = (u64, Box<[u8]>);
 
 pub(crate) fn name(record: &[u8]) -> Name {
     (key::hash(record), record[..record.len().min(NAME_BYTES)].into())
 }
 
-/// The last arrival, by the name of the lease's record.
+/// When the last unwritten keep-alive of each lease arrived.
 #[derive(Default)]
 pub(crate) struct Renewals(Mutex<BTreeMap<Name, Instant>>);
 
@@ -33,7 +39,7 @@ impl Renewals {
         arrivals.insert(record, now);
     }
 
-    /// Forgets an arrival, unless a later one has come.
+    /// Forgets the keep-alive that arrived at `arrival`, unless a later one has come.
     pub(crate) fn forget(&self, record: Name, arrival: Instant) {
         let mut arrivals = self.0.lock();
         if arrivals.get(&record) == Some(&arrival) {
@@ -41,7 +47,7 @@ impl Renewals {
         }
     }
 
-    /// How long the last arrival still keeps its lease.
+    /// Returns how long a lease still lives by its last unwritten keep-alive, or zero if there is none.
     pub(crate) fn left(&self, record: Name, ttl: Duration, now: Instant) -> Duration {
         let Some(arrival) = self.0.lock().get(&record).copied() else { return Duration::ZERO };
         let left = ttl.saturating_sub(now.since(arrival));

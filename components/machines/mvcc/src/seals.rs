@@ -1,4 +1,10 @@
-//! Seals: a revoke or a sweep tells a store that the older tickets of a lease have ended (X17).
+//! *Seals*, which keep a leased put of the etcd port from landing after its lease's revoke (X17). This file also reads
+//! the lease from a value of that port.
+//!
+//! If a key lies in another region than the records of its lease, the put has two steps. The first adds a *ticket* for
+//! the key to the lease's list of keys, and the second writes the key. A revoke or a cleanup may delete the ticket
+//! between the two steps. So it first raises the lease's seal, a timestamp in the memory of the key's leader. That
+//! store then refuses each put whose ticket was committed at or below the seal.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,16 +12,21 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use prost::encoding::decode_varint;
 use types::{Timestamp, planted};
 
-/// The prefix of the leases of the etcd port. Only their keys name the lease in the value, so only they have tickets.
+/// The prefix of the records of the etcd port's leases. Only the values of that port name their lease, so only these
+/// leases have tickets.
 pub const LEASES: &[u8] = b"etcd/l/";
-/// The first byte of a value of the etcd port. No text in UTF-8 has it.
+/// The first byte of a stored value of the etcd port. This byte never occurs in UTF-8, so no text is mistaken for such
+/// a value.
 pub const FORMAT: u8 = 0xF8;
-/// The first byte of such a value that also has its mod revision (M3).
+/// The first byte of a value of the etcd port that also stores its mod revision, after a restore from an etcd snapshot
+/// (M3).
 pub const FORMAT_WITH_REVISION: u8 = 0xF9;
-/// A store has 2¹⁶ seals. Leases that share one only refuse some more tickets.
+/// A store has 2¹⁶ seals, and finds that of a lease by a hash. If two leases share a seal, some more puts are refused,
+/// and retry with new tickets.
 const BITS: u32 = 16;
 
-/// The lease in a value of the etcd port. It follows the create revision and the version (E3).
+/// Returns the lease that a stored value of the etcd port names, if any. The lease is the third number, after the
+/// create revision and the version (E3).
 pub fn lease_in(value: &[u8]) -> Option<u64> {
     let mut rest = value.strip_prefix(&[FORMAT]).or_else(|| value.strip_prefix(&[FORMAT_WITH_REVISION]))?;
     let mut number = || decode_varint(&mut rest).ok();
@@ -23,12 +34,13 @@ pub fn lease_in(value: &[u8]) -> Option<u64> {
     (lease != 0).then_some(lease)
 }
 
-/// Whether a stored pair is one of the etcd port that release 0.4 cannot read (M3).
+/// Returns whether a stored pair of the etcd port has the format with a mod revision, which release 0.4 cannot read
+/// (M3).
 pub fn has_revision(key: &[u8], value: &[u8]) -> bool {
     value.first() == Some(&FORMAT_WITH_REVISION) && key.starts_with(crate::history::PREFIX)
 }
 
-/// They take no memory before the first seal.
+/// The seals of a store. They only rise. The table is allocated when the first seal is raised.
 #[derive(Default)]
 pub(crate) struct Seals(OnceLock<Box<[AtomicU64]>>);
 
@@ -41,13 +53,14 @@ impl Seals {
         seal.fetch_max(to.0, Ordering::SeqCst);
     }
 
-    /// No ticket of the lease from this timestamp or an earlier one counts.
+    /// Returns the seal of a lease. The lease's tickets that were committed at or below this timestamp are refused.
     pub(crate) fn of(&self, lease: u64) -> Timestamp {
         Timestamp(self.0.get().map_or(0, |seals| seals[place(lease)].load(Ordering::SeqCst)))
     }
 }
 
-/// Fibonacci hashing. Most ids are revisions, whose last bits are nearly always zero.
+/// Returns the index of a lease's seal, by Fibonacci hashing. The low bits of the id would not do: most ids are
+/// revisions, whose low bits are nearly always zero.
 fn place(lease: u64) -> usize {
     (lease.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> (u64::BITS - BITS)) as usize
 }

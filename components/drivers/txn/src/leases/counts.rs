@@ -1,5 +1,13 @@
-//! Lease expiry: how the reaper, the task that revokes expired leases, counts their time (X11). Marks (resolved
-//! timestamps), records and moments go in; leases that are due come out.
+//! Tracks when each lease expires, for the *reaper*: the task that revokes expired leases (X11). This file does no IO.
+//!
+//! The reaper watches the *TTL records*. Each lease has one, with its time to live (TTL), and each written keep-alive
+//! rewrites it. The reaper passes the records and the watch's resolved ts (`mark` in the code) to [`Counts`], and takes
+//! out the leases that are *due*. A lease is due for a revoke when its time is over. A long lease is also due for a
+//! *checkpoint* from time to time: a write of its remaining time, so that a restarted reaper does not give it the whole
+//! TTL again.
+//!
+//! Owners cannot send keep-alives during an outage. So time is measured on the *lease clock*, which runs only while the
+//! resolved ts advances.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,39 +16,48 @@ use types::{Instant, Timestamp, planted};
 
 use crate::lease_records::{Countdown, LeaseId};
 
-/// A watch has a rising mark each second. A longer gap than this one is an outage.
+/// The longest gap between two advances of the resolved ts that counts as time. The resolved ts normally advances each
+/// second, so a longer gap is an outage.
 const MAX_GAP: Duration = Duration::from_secs(2);
-/// After so many outages in a row, the clock has stood still for more than ten seconds.
+/// After this number of outages in a row, the lease clock has stood still for more than ten seconds, and the reaper
+/// reports a problem.
 const MAX_LATE_MARKS: usize = 5;
 /// The shortest pause before a lease is due again, when its record has not changed.
 const REPEAT: Duration = Duration::from_millis(250);
 
-/// The leases, on a clock that runs only while the cluster serves. A `Duration` here is a reading of that clock.
+/// The deadlines of all leases. Each point in time that is a `Duration` here is a reading of the lease clock, which
+/// runs only while the cluster serves.
 pub struct Counts {
-    /// The last rising mark, and when it came. At first, when the watch was opened.
+    /// The highest resolved ts, and when it arrived. Before the first one: zero, and when the watch was opened.
     mark: (Timestamp, Instant),
-    /// The clock at that mark.
+    /// The reading of the lease clock when that resolved ts arrived.
     served: Duration,
-    /// The clock in the last outage.
+    /// The reading at which the lease clock stood still during the last outage.
     stopped_at: Duration,
-    /// How many rising marks in a row have come after an outage.
+    /// How many advances of the resolved ts in a row have each come after a gap above `MAX_GAP`.
     late_marks: usize,
     leases: BTreeMap<LeaseId, Count>,
+    /// All leases, in the order of their ends.
     ends: BTreeSet<(Duration, LeaseId)>,
-    /// The leases by their next revoke or checkpoint, without those that the reaper works on.
+    /// The leases in the order of their next revoke or checkpoint, without those in `working`.
     queue: BTreeSet<(Duration, LeaseId)>,
-    /// The leases that the reaper works on. Each step of a long revoke writes the record, and must not start a further
-    /// revoke.
+    /// The leases that the reaper has taken, and still works on. They stay out of `queue`: a revoke of many keys
+    /// rewrites the TTL record in each of its transactions, and such a write must not start a second revoke.
     working: BTreeSet<LeaseId>,
 }
 
+/// The deadlines of one lease.
 #[derive(Clone, Copy)]
 struct Count {
     ttl: Duration,
+    /// The start timestamp of the grant or keep-alive from which the deadlines count.
     renewal: Timestamp,
-    /// When the lease may end, and when the time of its record is over. A credit lies in between (X13).
+    /// When the TTL is over, and the lease may be revoked.
     end: Duration,
+    /// When the time that is stored in the TTL record is over. This is later than `end` if the record has *TTL slack*:
+    /// extra time that lets the region's leader answer keep-alives without a write (X13).
     record_end: Duration,
+    /// When the reaper must next revoke the lease or write its checkpoint.
     due: Duration,
 }
 
@@ -48,17 +65,20 @@ struct Count {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Due {
     pub id: LeaseId,
-    /// The renewal that was counted.
+    /// The start timestamp of the grant or keep-alive from which the reaper has counted. If the TTL record names
+    /// another one by now, the reaper must leave the lease alone.
     pub renewal: Timestamp,
-    /// What a further renewal would give. Zero if the lease has ended.
+    /// The time that a further keep-alive would give. Zero if a revoke has ended the lease, and has left keys to
+    /// delete.
     pub ttl: Duration,
-    /// False for a checkpoint.
+    /// True if the TTL is over. False if the lease only needs a checkpoint.
     pub may_end: bool,
-    /// The rest of the record's time.
+    /// The rest of the time that is stored in the TTL record, TTL slack included.
     pub left: Duration,
     /// The time since the last outage.
     pub calm: Duration,
-    /// From this moment on, an outage may have begun before the lease was due.
+    /// The revoke or checkpoint must read the TTL record by this moment. A later read may have waited through an outage
+    /// that began before the lease was due, in which the owner could send no keep-alive.
     pub valid_until: Instant,
 }
 
@@ -85,28 +105,30 @@ impl Counts {
         self.leases.contains_key(&id)
     }
 
-    /// Whether the watch has given all records of its snapshot.
+    /// Returns whether the watch has delivered all TTL records of its initial snapshot. The first resolved ts follows
+    /// them.
     pub fn is_complete(&self) -> bool {
         self.mark.0 > Timestamp::ZERO
     }
 
-    /// When the last rising mark came.
+    /// Returns when the resolved ts last advanced, or when the watch was opened if it never has.
     pub fn heard_at(&self) -> Instant {
         self.mark.1
     }
 
-    /// Whether marks come, but so seldom that the clock stands still.
+    /// Returns whether the resolved ts advances, but so seldom that the lease clock stands still and no lease expires.
     pub fn has_only_late_marks(&self) -> bool {
         self.late_marks >= MAX_LATE_MARKS
     }
 
-    /// The clock; `None` in an outage.
+    /// Returns the reading of the lease clock, or `None` during an outage.
     fn clock(&self, now: Instant) -> Option<Duration> {
         let gap = now.since(self.mark.1);
         (gap <= MAX_GAP || planted!("outage-counts")).then(|| self.served + gap)
     }
 
-    /// The watch has given a mark. Only a rising one shows that the region and the coordinator serve.
+    /// Notes a resolved ts of the watch. Only one that advances shows that the region and the TSO serve, so any other
+    /// is ignored.
     pub fn mark(&mut self, resolved: Timestamp, now: Instant) {
         if resolved > self.mark.0 {
             let clock = self.clock(now);
@@ -119,8 +141,8 @@ impl Counts {
         }
     }
 
-    /// The watch has given a lease's record, or its delete. The count begins now, which is after the record's
-    /// transaction.
+    /// Notes a lease's new TTL record from the watch, or its delete (`None`). The lease's time counts from `now`. That
+    /// is after the record's commit, so the lease cannot end early.
     pub fn see(&mut self, id: LeaseId, countdown: Option<Countdown>, now: Instant) {
         let before = self.leases.remove(&id);
         if let Some(before) = before {
@@ -129,11 +151,13 @@ impl Counts {
         }
         let Some(countdown) = countdown else { return };
         let clock = self.clock(now).unwrap_or(self.served);
-        // A checkpoint comes a little late. An older count of the same renewal stays, or these delays would add up.
+        // A checkpoint rewrites the record of the same keep-alive, and arrives a little late. Keep the earlier deadline
+        // then. Otherwise each checkpoint would lengthen the lease by that delay.
         let same = before.filter(|before| before.renewal == countdown.renewal);
         let end = same.map_or(Duration::MAX, |same| same.end).min(clock + countdown.left.min(countdown.ttl));
         let record_end = same.map_or(Duration::MAX, |same| same.record_end).min(clock + countdown.left);
-        // The delay of the other reapers begins again with each step of a long revoke.
+        // An ended lease with keys left is due now. So each transaction of a long revoke restarts the delay for which
+        // the other reapers wait, and they do not interfere.
         let due = if countdown.has_ended() { clock } else { end.min(clock + countdown.checkpoint_period()) };
         let ttl = if countdown.has_ended() { Duration::ZERO } else { countdown.ttl };
         self.leases.insert(id, Count { ttl, renewal: countdown.renewal, end, record_end, due });
@@ -143,12 +167,13 @@ impl Counts {
         }
     }
 
-    /// The time until a lease has been due for `delay`; `None` without a lease, and in an outage.
+    /// Returns the time until the first lease has been due for `delay`. Returns `None` if no lease is queued, and
+    /// during an outage.
     pub fn next_in(&self, now: Instant, delay: Duration) -> Option<Duration> {
         Some((self.queue.first()?.0 + delay).saturating_sub(self.clock(now)?))
     }
 
-    /// Takes a lease that has been due for `delay`. It can be due again only after [`repeat`](Self::repeat).
+    /// Takes a lease that has been due for `delay`. The lease can be due again only after [`repeat`](Self::repeat).
     pub fn take_due(&mut self, now: Instant, delay: Duration) -> Option<Due> {
         self.next_in(now, delay).filter(Duration::is_zero)?;
         let (_, id) = self.queue.pop_first()?;
@@ -167,7 +192,8 @@ impl Counts {
         })
     }
 
-    /// A lease that the reaper works on has this time left, by a renewal that is not written (X12).
+    /// Moves the end of a taken lease to `left` from now. The region's leader has reported a keep-alive that the TTL
+    /// record does not show (X12).
     pub fn extend(&mut self, id: LeaseId, left: Duration, now: Instant) {
         assert!(self.working.contains(&id), "lease {id} is extended, but the reaper has not taken it");
         let end = self.clock(now).unwrap_or(self.served) + left;
@@ -175,14 +201,15 @@ impl Counts {
             self.ends.remove(&(count.end, id));
             self.ends.insert((end, id));
             count.end = end;
-            // A checkpoint of no time would end the lease.
+            // A checkpoint stores the time until `record_end`. If that were zero, the checkpoint would end the lease.
             count.record_end = count.record_end.max(end);
             count.due = end;
         }
     }
 
-    /// The work on a lease is over. If it has succeeded, the watch soon gives the new record. The pause does not move
-    /// the lease's end, so it counts as lateness.
+    /// Queues a taken lease again, when the reaper's work on it is over. The lease is not due before `pause` has
+    /// passed. If the work has succeeded, the watch soon delivers the new record or its delete. The pause does not move
+    /// the lease's end, so it shows in `overdue`.
     pub fn repeat(&mut self, id: LeaseId, pause: Duration, now: Instant) {
         let was_taken = self.working.remove(&id);
         assert!(was_taken, "the work on lease {id} ends, but the reaper has not taken it");
@@ -193,12 +220,12 @@ impl Counts {
         }
     }
 
-    /// For how long a lease has been past its end.
+    /// Returns for how long a lease has been past its end, or `None` if it is unknown or not past its end.
     pub fn overdue(&self, id: LeaseId, now: Instant) -> Option<Duration> {
         self.clock(now).unwrap_or(self.served).checked_sub(self.leases.get(&id)?.end)
     }
 
-    /// The lease with the earliest end.
+    /// Returns the lease with the earliest end.
     pub fn first(&self) -> Option<LeaseId> {
         self.ends.first().map(|(_, id)| *id)
     }

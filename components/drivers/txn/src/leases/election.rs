@@ -1,4 +1,5 @@
-//! An election: a lock whose holder has a value, and observers that follow the holder.
+//! Leader election for programs, as in etcd. An election is a lock whose holder publishes a value, such as its address.
+//! Observers follow the holder.
 
 use std::time::Duration;
 
@@ -18,12 +19,12 @@ pub struct Election(Queue);
 /// Follows the leader of an [`Election`].
 pub struct Observer {
     queue: Queue,
-    /// The last result; `None` before the first one.
+    /// The last result of `changed`; `None` before the first one.
     told: Option<Option<Leader>>,
 }
 
 impl Leases {
-    /// The election with this name. Sends nothing.
+    /// Returns the election with this name. Sends no request.
     ///
     /// # Errors
     /// `Request` if the name is empty, or longer than 1 KiB.
@@ -39,31 +40,31 @@ impl Election {
     /// The wait has no timeout, and lasts through outages. To give up, drop the future.
     ///
     /// # Errors
-    /// Those of a transaction, if the election cannot be joined. After each error the caller is no candidate.
+    /// The errors of a transaction, if the election cannot be joined. After any error the caller is no candidate.
     pub fn campaign(&self, value: impl AsRef<[u8]>, ttl: Duration) -> TxnOperation<'static, Lock> {
         let queue = self.0.clone();
         let value = copied(value);
         Pending(async move { Lock::take(&queue, &value, ttl).await }.boxed())
     }
 
-    /// The present leader. A dead leader shows until its lease has ended.
+    /// Returns the present leader, if there is one. A dead leader shows until its lease has ended.
     ///
     /// # Errors
-    /// Those of a read.
+    /// The errors of a read.
     pub fn leader(&self) -> TxnOperation<'_, Option<Leader>> {
         Pending(async move { self.0.first(&self.0.leases.snapshot().await?).await }.boxed())
     }
 
-    /// An observer that has seen nothing yet.
+    /// Returns an observer that has seen nothing yet.
     pub fn observe(&self) -> Observer {
         Observer { queue: self.0.clone(), told: None }
     }
 }
 
 impl Observer {
-    /// The first call gives the present leader. Each later call waits until the leader or its value differs from the
-    /// last result. Tokens never go back, but a leader that has come and gone in between is left out. Dropping the
-    /// future loses nothing.
+    /// The first call returns the present leader. Each later call waits until the leader or its value differs from the
+    /// last result. The leaders' fencing tokens never go back, but a leader that has come and gone between two calls is
+    /// left out. Dropping the future loses nothing.
     ///
     /// # Errors
     /// `Request` when the store is closed. The wait has no timeout, and lasts through outages.
@@ -80,7 +81,8 @@ impl Observer {
         Pending(changed.boxed())
     }
 
-    /// The leader, if that is news. Otherwise waits for a change that may bring news.
+    /// Returns the present leader if it differs from the last result. Otherwise waits for a write that may change the
+    /// leader, and returns `None`, so that the caller reads again.
     async fn look(&self) -> Result<Option<Option<Leader>>, Error> {
         let snapshot = self.queue.leases.snapshot().await?;
         let leader = self.queue.first(&snapshot).await?;

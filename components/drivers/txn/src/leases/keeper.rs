@@ -1,4 +1,5 @@
-//! Renews a lease in the background, and tells its owner when the lease may have ended (F1).
+//! The *keeper*: the background task of a lease's owner that sends keep-alives. It also warns the owner when the lease
+//! may have ended, before the lease expires (F1).
 
 use std::fmt;
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use super::lease::Lease;
 use crate::error::Error;
 use crate::pending::{Pending, TxnOperation};
 
+/// The backoff after a failed keep-alive.
 const PAUSES: Pauses = Pauses::growing_ms(20, 200);
 
 /// Renews a lease after each third of its time to live, through all errors, until it is dropped. The lease then
@@ -22,10 +24,11 @@ const PAUSES: Pauses = Pauses::growing_ms(20, 200);
 #[must_use = "the renewals end when the keeper is dropped"]
 pub struct Keeper {
     pub(super) lease: Lease,
-    /// The lease certainly lives until this moment.
+    /// The lease does not expire before this moment.
     safe_until: Arc<Mutex<Instant>>,
-    /// Gets the error that has ended the task. Cancelled if the store has dropped the task.
+    /// Receives the error that has ended the task. The channel is cancelled if a closing store has dropped the task.
     stopped: Shared<oneshot::Receiver<Error>>,
+    /// Dropping this sender stops the task.
     _running: oneshot::Sender<()>,
 }
 
@@ -44,7 +47,7 @@ impl Lease {
     /// Renews the lease now, and then in the background.
     ///
     /// # Errors
-    /// Those of [`keep_alive`](Self::keep_alive).
+    /// The errors of [`keep_alive`](Self::keep_alive).
     pub fn keep(&self) -> TxnOperation<'_, Keeper> {
         let keep = async move {
             let called = self.leases.client.host().now();
@@ -56,7 +59,7 @@ impl Lease {
 }
 
 impl Keeper {
-    /// For a lease that has got `ttl` by a call that began at `called`.
+    /// Starts the task for a lease that has got `ttl` from a grant or keep-alive whose call began at `called`.
     pub(super) fn start(lease: Lease, ttl: Duration, called: Instant) -> Self {
         let safe_until = Arc::new(Mutex::new(safe_end(called, ttl)));
         let (running, dropped) = oneshot::channel();
@@ -71,12 +74,12 @@ impl Keeper {
         Self { lease, safe_until, stopped: stopped.shared(), _running: running }
     }
 
-    /// The lease.
+    /// Returns the lease that this keeper renews.
     pub fn lease(&self) -> &Lease {
         &self.lease
     }
 
-    /// What [`lost`](Self::lost) would give now, if anything.
+    /// Returns the result of [`lost`](Self::lost) without a wait, or `None` while the lease is safe.
     pub fn loss(&self) -> Option<LeaseLoss> {
         match self.stopped.clone().now_or_never() {
             Some(Ok(Error::LeaseEnded { .. })) => Some(LeaseLoss::Ended),
@@ -96,7 +99,7 @@ impl Keeper {
                     return loss;
                 }
                 let host = self.lease.leases.client.host();
-                // At most a minute: a timer stays in memory until its moment.
+                // Wait for at most a minute at a time: a timer stays in memory until it fires, even if it is dropped.
                 let look_at = (*self.safe_until.lock()).min(host.now() + Duration::from_secs(60));
                 host.before(look_at, self.stopped.clone()).await;
             }
@@ -110,7 +113,7 @@ impl Keeper {
         Pending(self.stopped.clone().map(|error| error.unwrap_or_else(|_| Error::closed())).boxed())
     }
 
-    /// Renews the lease beside the task.
+    /// Sends one keep-alive now, independently of the background task.
     pub(super) async fn confirm(&self) -> Result<(), Error> {
         renew_once(&self.lease, &self.safe_until).await.map(drop)
     }
@@ -122,7 +125,8 @@ impl fmt::Debug for Keeper {
     }
 }
 
-/// A reaper counts from a later moment than the call. A tenth is kept back, because its clock may go faster than this
+/// Returns the moment before which the lease cannot expire. The reaper, the task that revokes expired leases, starts
+/// its count later than `called`. A tenth of the TTL is kept back, because the reaper's clock may go faster than this
 /// one.
 fn safe_end(called: Instant, ttl: Duration) -> Instant {
     called + (ttl - ttl / 10)
@@ -136,9 +140,9 @@ async fn renew_once(lease: &Lease, safe_until: &Mutex<Instant>) -> Result<Durati
     Ok(ttl)
 }
 
-/// Gives the error that no repeat can mend.
+/// Sends keep-alives until one fails with an error that no retry can mend, and returns that error.
 async fn renew(lease: Lease, ttl: Duration, mut called: Instant, safe_until: Arc<Mutex<Instant>>) -> Error {
-    // A short timeout: a request to a dead leader must leave time for the next one.
+    // The timeout is short, so that a request to a dead region leader leaves time for a retry within the TTL.
     let timeout = (ttl / 6).clamp(Duration::from_secs(1), Duration::from_secs(10));
     let lease = lease.leases.with_timeout(timeout).lease(lease.id);
     let host = lease.leases.client.host();

@@ -1,4 +1,4 @@
-//! One lease as a program holds it.
+//! A program's handle for one key lease: grant, keep-alive, revoke, and the lease's remaining time and keys.
 
 use std::fmt;
 use std::time::Duration;
@@ -27,11 +27,11 @@ pub struct Lease {
 }
 
 impl Leases {
-    /// A new lease. It lives for at least `ttl`, counted from this call.
+    /// Grants a new lease. The lease lives for at least `ttl`, counted from this call.
     ///
     /// # Errors
-    /// `Request` if `ttl` is out of bounds, and those of a transaction. A lease whose grant is `Undetermined` expires
-    /// unused.
+    /// `Request` if `ttl` is out of bounds, and the errors of a transaction. A lease whose grant is `Undetermined`
+    /// expires unused.
     pub fn grant(&self, ttl: Duration) -> BoxFuture<'_, Result<Lease, Error>> {
         Box::pin(async move {
             let grant = |txn: Transaction| async move {
@@ -42,15 +42,16 @@ impl Leases {
         })
     }
 
-    /// [`grant`](Self::grant) with an id of the caller. The id of an ended lease may be used again.
+    /// Like [`grant`](Self::grant), but the caller chooses the id. The id of an ended lease may be used again.
     ///
     /// # Errors
-    /// The same, and `AlreadyExists`.
+    /// The errors of `grant`, and `AlreadyExists` if the id is in use.
     pub fn grant_as(&self, id: LeaseId, ttl: Duration) -> BoxFuture<'_, Result<Lease, Error>> {
         Box::pin(async move { self.grant_to(id, ttl, &[]).await.map(|_| self.lease(id)) })
     }
 
-    /// The same, with the name of a user as the value of `l/id` (J15). Returns the timestamp of the commit.
+    /// Like `grant_as`, but also stores the name of the user who owns the lease, for the authorizer (J15). Returns the
+    /// commit timestamp.
     #[doc(hidden)]
     pub fn grant_to<'a>(
         &'a self,
@@ -59,7 +60,8 @@ impl Leases {
         owner: &'a [u8],
     ) -> BoxFuture<'a, Result<Timestamp, Error>> {
         Box::pin(async move {
-            // Only a process with a reaper knows the number of leases.
+            // Check the limit of leases here, at the caller. The stored procedure at the leader does not know how many
+            // leases exist.
             check_grant(&self.records, ttl)?;
             let footprint =
                 Footprint { keys: vec![self.records.living(id), self.records.countdown(id)], ranges: Vec::new() };
@@ -73,14 +75,14 @@ impl Leases {
         })
     }
 
-    /// The handle for an id. The lease may have ended.
+    /// Returns the handle for an id, without a request. The lease may have ended.
     pub fn lease(&self, id: LeaseId) -> Lease {
         Lease { leases: self.clone(), id }
     }
 }
 
 impl Lease {
-    /// The lease's name in the whole cluster.
+    /// Returns the id that names the lease in the whole cluster.
     pub fn id(&self) -> LeaseId {
         self.id
     }
@@ -88,7 +90,7 @@ impl Lease {
     /// Renews the lease once: it lives for its whole time to live again, counted from this call. Returns that time.
     ///
     /// # Errors
-    /// `LeaseEnded`, and those of a transaction. After any other error the call may simply be repeated.
+    /// `LeaseEnded`, and the errors of a transaction. After any error but `LeaseEnded` the call may simply be repeated.
     pub fn keep_alive(&self) -> TxnOperation<'_, Duration> {
         Pending(self.leases.keep_alive(self.id))
     }
@@ -97,30 +99,31 @@ impl Lease {
     /// future is dropped after its first poll.
     ///
     /// # Errors
-    /// Those of a transaction. The call may simply be repeated.
+    /// The errors of a transaction. The call may simply be repeated.
     pub fn revoke(&self) -> TxnOperation<'_, bool> {
         let revoke = async move {
             let (sender, result) = oneshot::channel();
             let Self { leases, id } = self.clone();
-            // A task: the revoke may hold a range lock, and the caller may stop polling (T38).
+            // The revoke runs as a task of its own. It may hold a range lock, which would block other writers if the
+            // caller stopped polling this future (T38).
             self.leases.client.cluster().clean_up(async move { drop(sender.send(leases.revoke(id).await)) });
             Ok(result.await.map_err(|_| Error::closed())??.is_some())
         };
         Pending(revoke.boxed())
     }
 
-    /// How long the lease still lives; `None` if it has ended.
+    /// Returns how long the lease still lives, or `None` if it has ended.
     ///
     /// # Errors
-    /// Those of a read.
+    /// The errors of a read.
     pub fn time_to_live(&self) -> TxnOperation<'_, Option<TimeToLive>> {
         Pending(self.leases.time_to_live(self.id).boxed())
     }
 
-    /// The first `limit` keys of the lease, in their order.
+    /// Returns the first `limit` keys of the lease, in key order.
     ///
     /// # Errors
-    /// Those of a read.
+    /// The errors of a read.
     pub fn keys(&self, limit: usize) -> TxnOperation<'_, Vec<Bytes>> {
         Pending(self.leases.keys(self.id, limit).boxed())
     }

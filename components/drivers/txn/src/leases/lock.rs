@@ -1,4 +1,8 @@
-//! A fair lock with a fencing token (F2 to F4).
+//! A fair distributed lock for programs, with a fencing token (F2 to F4). It is not the lock of a transaction on a key.
+//!
+//! Each contender grants a lease of its own, and puts one key with that lease into the lock's queue. This key is its
+//! *place*. The contender with the first place holds the lock. The lease's id is also the fencing token. A *keeper* is
+//! the background task that sends the lease's keep-alives.
 
 use std::fmt;
 use std::time::Duration;
@@ -17,6 +21,7 @@ use crate::lease_records::LeaseId;
 use crate::pending::{Pending, TxnOperation};
 use crate::transaction::Transaction;
 
+/// The backoff between the tries to release a dropped lock.
 const RELEASE_PAUSES: Pauses = Pauses::growing_ms(50, 1000);
 
 /// A lock that this process has got, or its leadership in an election. It has a lease of its own, which is renewed in
@@ -27,15 +32,17 @@ const RELEASE_PAUSES: Pauses = Pauses::growing_ms(50, 1000);
 #[must_use = "the lock is released when it is dropped"]
 pub struct Lock {
     queue: Queue,
-    /// Before `place`: the renewals end before the release begins.
+    /// This field stands before `place`, so that it is dropped first: the keep-alives end before the release begins.
     keeper: Keeper,
     place: Place,
 }
 
-/// A place in a queue that exists, or may come to exist. Dropping it revokes its lease in the background (F4).
+/// A contender's place in the queue, which exists or whose commit may still arrive. Dropping this value revokes the
+/// place's lease in the background, so that a contender that has given up blocks nobody (F4).
 struct Place {
     leases: Leases,
     ttl: Duration,
+    /// The id of the lease to revoke; `None` if there is nothing to revoke.
     token: Mutex<Option<Token>>,
 }
 
@@ -46,15 +53,16 @@ impl Leases {
     /// The wait has no timeout, and lasts through outages. To give up, drop the future.
     ///
     /// # Errors
-    /// Those of a transaction, if the queue cannot be joined. After each error the caller has no place in the queue.
+    /// The errors of a transaction, if the queue cannot be joined. After any error the caller has no place in the
+    /// queue.
     pub async fn lock(&self, name: &[u8], ttl: Duration) -> Result<Lock, Error> {
         Lock::take(&Queue::new(self, name)?, &[], ttl).await
     }
 
-    /// [`lock`](Self::lock), but gives `None` if the lock has a holder.
+    /// Like [`lock`](Self::lock), but returns `None` at once if the lock has a holder.
     ///
     /// # Errors
-    /// The same.
+    /// The errors of `lock`.
     pub async fn try_lock(&self, name: &[u8], ttl: Duration) -> Result<Option<Lock>, Error> {
         Lock::join(&Queue::new(self, name)?, &[], ttl, true).await
     }
@@ -71,13 +79,14 @@ impl Lock {
                         result => return result.map(|()| lock),
                     }
                 }
-                // The waiter was paused or cut off for longer than its lease. It joins again, at the end.
+                // The waiter was paused or cut off for longer than its lease, and has lost its place. It joins the
+                // queue again, at the end.
                 waiter = queue.patiently(Self::join(queue, value, ttl, false)).await?.flatten();
             }
         })
     }
 
-    /// Takes the last place. With `if_free`, only if that is the first place too.
+    /// Adds a place at the end of the queue. With `if_free`, returns `None` instead if the queue is not empty.
     fn join<'a>(
         queue: &'a Queue,
         value: &'a [u8],
@@ -89,17 +98,19 @@ impl Lock {
             let place = Place { leases: leases.clone(), ttl, token: Mutex::new(None) };
             let noted = &place.token;
             let join = |txn: Transaction| async move {
-                // An earlier run has certainly failed.
+                // If this closure runs again, its earlier run has certainly not committed, and needs no revoke.
                 *noted.lock() = None;
                 let called = leases.client.host().now();
                 let start_ts = txn.start().await?;
-                // This read needs no validation: a later join conflicts with this one.
+                // The commit need not validate this read. All joins write one common key, so a concurrent join
+                // conflicts with this one.
                 if if_free && queue.first(&leases.client.snapshot(start_ts)).await?.is_some() {
                     return Ok(None);
                 }
                 let token = Token(start_ts.get());
                 queue.join(&txn, token, value, ttl).await?;
-                // Before the commit, which goes on if this future is dropped, and whose outcome may be unknown.
+                // Note the token before the commit. The commit goes on if this future is dropped, and its outcome may
+                // be unknown. In both cases the drop of `place` must revoke the lease.
                 *noted.lock() = Some(token);
                 Ok::<_, Error>(Some((token, called)))
             };
@@ -109,10 +120,12 @@ impl Lock {
         })
     }
 
+    /// Waits until this contender has the first place, and its lease is known to live.
     async fn await_turn(&self) -> Result<(), Error> {
         let turn = async {
             self.queue.await_turn(self.token()).await?;
-            // After an outage the lease may be unconfirmed. A lock must not begin as a lost one.
+            // After an outage, the last confirmed keep-alive may be too old. Confirm the lease first, or the caller
+            // would get a lock that already reports its loss.
             while self.loss().is_some() {
                 self.queue.patiently(self.keeper.confirm()).await?;
             }
@@ -125,17 +138,17 @@ impl Lock {
         }
     }
 
-    /// The fencing token.
+    /// Returns the fencing token.
     pub fn token(&self) -> Token {
         Token(self.keeper.lease.id.0)
     }
 
-    /// The lock's lease. Keys that are put with it go away with the lock.
+    /// Returns the lock's lease. Keys that are put with this lease go away with the lock.
     pub fn lease(&self) -> &Lease {
         self.keeper.lease()
     }
 
-    /// What [`lost`](Self::lost) would give now, if anything.
+    /// Returns the result of [`lost`](Self::lost) without a wait, or `None` while the lock is safe.
     pub fn loss(&self) -> Option<LeaseLoss> {
         self.keeper.loss()
     }
@@ -148,7 +161,7 @@ impl Lock {
     /// Replaces the value that the observers of the election see.
     ///
     /// # Errors
-    /// `LeaseEnded` if the lock is lost, and those of a transaction.
+    /// `LeaseEnded` if the lock is lost, and the errors of a transaction.
     pub fn proclaim(&self, value: impl AsRef<[u8]>) -> TxnOperation<'_, ()> {
         let value = copied(value);
         let proclaim = async move {
@@ -163,7 +176,7 @@ impl Lock {
     /// Gives the lock to the next contender. Returns false if the lock was lost before.
     ///
     /// # Errors
-    /// Those of a transaction. The release then goes on in the background.
+    /// The errors of a transaction. The release then goes on in the background.
     pub fn release(self) -> TxnOperation<'static, bool> {
         let Self { keeper, place, .. } = self;
         let lease = keeper.lease.clone();

@@ -1,11 +1,21 @@
-//! Key leases: keys that go away unless their owner renews them, and locks on top of them (X9 to X11, F1 to F4). They
-//! have nothing to do with the read leases of the crate `lease`.
+//! Key leases, as in etcd: keys that are deleted unless their owner sends keep-alives. Locks and elections are built on
+//! them (X9 to X11, F1 to F4). They have nothing to do with the leader leases of the crate `lease`.
 //!
-//! Invariants: all state is in ordinary keys below one prefix, and each change of it is a transaction. So a process may
-//! die at any step. Clocks decide only *when* a lease ends. No guarantee of a lock depends on them.
+//! For example, a service grants a lease with a time to live (TTL) of 10 s, and puts its address with that lease. A
+//! background task, the *keeper*, sends the keep-alives. When the service dies, they stop. A task of the stores, the
+//! *reaper*, sees no keep-alive for 10 s, and *revokes* the lease: it deletes the lease and the address in one
+//! transaction. Watchers see an ordinary delete. Without this code, the address of a dead service would stay for ever,
+//! and so would the lock of a dead process.
 //!
-//! Reading order: `lease_records` and `transaction::leased` of this crate; `registry`, `tickets`, `revoke`, `sweep`,
-//! `lease`; `counts`, `seat`, `pace`, `reaper`; `keeper`, `queue`, `lock`, `election`.
+//! Invariants: all state is in ordinary keys below one prefix, and each change of that state is a transaction. So a
+//! process may die at any step. Clocks decide only *when* a lease ends. No guarantee of a lock depends on them.
+//!
+//! Reading order:
+//!
+//! 1. The stored keys, and how a transaction attaches a key: `lease_records` and `transaction::leased` of this crate.
+//! 2. The operations on a lease: `registry`, `tickets`, `revoke`, `sweep`, `lease`.
+//! 3. Expiry: `counts`, `seat`, `pace`, `reaper`.
+//! 4. Keep-alives, locks and elections: `keeper`, `queue`, `lock`, `election`.
 
 mod counts;
 mod election;

@@ -1,18 +1,23 @@
-//! How many revokes a reaper runs at a time (X21). Distant stores need many, and a busy machine needs few.
+//! Adapts how many revokes the *reaper*, the task that revokes expired leases, runs at a time (X21). With distant
+//! stores a revoke mostly waits for the network, so many should run at once. On a busy machine, more revokes only wait
+//! for each other.
 
 use std::time::Duration;
 
+/// The bounds of the limit. The limit starts at the lower one.
 const MIN_WRITES: usize = 32;
 const MAX_WRITES: usize = 256;
 
-/// A limit that doubles while revokes stay quick, and halves when they slow down. A *round* is as many revokes as the
-/// limit. Rounds are compared by their means, because the keys of some leases lie further away than those of others.
+/// A concurrency limit that doubles while revokes stay quick, and halves when they slow down. The limit changes after
+/// each *round*: as many finished revokes as the limit. Rounds are compared by their mean latency, because the keys of
+/// some leases lie further away than those of others.
 pub struct Pace {
     limit: usize,
-    /// The revokes of this round so far, and the sum of their times.
+    /// How many revokes have finished in this round.
     revokes: usize,
+    /// The sum of their latencies.
     sum: Duration,
-    /// The lowest mean of a round.
+    /// The lowest mean latency of any round so far.
     best: Duration,
 }
 
@@ -23,12 +28,12 @@ impl Default for Pace {
 }
 
 impl Pace {
-    /// The most revokes and checkpoints at a time.
+    /// Returns how many revokes and checkpoints (writes of a lease's remaining time) may run at a time.
     pub fn limit(&self) -> usize {
         self.limit
     }
 
-    /// A revoke has succeeded after this time.
+    /// Notes the latency of a successful revoke.
     pub fn note(&mut self, time: Duration) {
         self.revokes += 1;
         self.sum += time;

@@ -1,4 +1,5 @@
-//! The queue of a lock or of an election: one leased key for each contender, in the order of their tokens (F3).
+//! The queue of a lock or of an election (F3). Each contender has one leased key in the queue, its *place*. The key
+//! ends with the contender's fencing token, so the places are sorted by token. The first place holds the lock.
 
 use std::fmt;
 use std::time::Duration;
@@ -41,9 +42,9 @@ impl fmt::Display for Token {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Leader {
-    /// Its fencing token.
+    /// The holder's fencing token.
     pub token: Token,
-    /// The value of its campaign, or its last proclamation.
+    /// The value that the holder gave to `campaign`, or to its last `proclaim`.
     pub value: Bytes,
 }
 
@@ -61,7 +62,7 @@ impl Queue {
         Ok(Self { leases: leases.clone(), name: copied(name) })
     }
 
-    /// The keys of all places.
+    /// Returns the key range of all places.
     pub fn range(&self) -> KeyRange {
         KeyRange::new(self.place(Token(0)), self.place(Token(u64::MAX)))
     }
@@ -70,16 +71,17 @@ impl Queue {
         self.leases.records.place(&self.name, token.into())
     }
 
-    /// The range of one place.
+    /// Returns the key range that holds only the place of this token.
     pub fn only(&self, token: Token) -> KeyRange {
         KeyRange::prefix(self.place(token))
     }
 
-    /// Grants a lease, and gives it the last place. The token is the transaction's start timestamp.
+    /// Grants a lease with the token as its id, and puts the token's place with that lease. The token must be the
+    /// transaction's start timestamp, so that the new place is the last one.
     pub async fn join(&self, txn: &Transaction, token: Token, value: &[u8], ttl: Duration) -> Result<(), Error> {
         assert_eq!(txn.start_ts(), Some(Timestamp(token.0)), "a token is the start timestamp of its join");
-        // All joins write this key, so no two of them overlap in time, and they commit in the order of their tokens.
-        // A delete conflicts as a put does, and leaves nothing behind.
+        // All joins write this key. So concurrent joins conflict, and joins commit in the order of their tokens: no
+        // place can appear before that of the holder. A delete conflicts as a put does, and leaves nothing behind.
         if !planted!("join-unordered") {
             txn.delete(self.leases.records.queue(&self.name));
         }
@@ -103,7 +105,8 @@ impl Queue {
                 [(last, _)] if *last == own => Ok(true),
                 [(last, _), (before, _)] if *last == own => {
                     self.await_change(KeyRange::prefix(before), snapshot.timestamp()).await?;
-                    // The place before may have been a waiter's too. So the queue is read again.
+                    // The place that has changed may have belonged to another waiter, and not to the holder. So read
+                    // the queue again.
                     Ok(planted!("waiter-trusts-wake"))
                 }
                 _ => Err(Error::LeaseEnded { lease: token.into() }),
@@ -117,7 +120,7 @@ impl Queue {
         }
     }
 
-    /// Waits for a write to a range after a timestamp. May return without one.
+    /// Waits for a write to a range after a timestamp. May also return without such a write, when the watch ends.
     pub async fn await_change(&self, range: KeyRange, after: Timestamp) -> Result<(), Error> {
         let Leases { client, cluster, .. } = &self.leases;
         let changed = async {
@@ -131,7 +134,7 @@ impl Queue {
         })
     }
 
-    /// The result of one try; `None`, after a pause, if a further try may succeed.
+    /// Runs one try of `work`, and returns its result. After an error that a retry may mend, pauses and returns `None`.
     pub async fn patiently<T>(&self, work: impl Future<Output = Result<T, Error>>) -> Result<Option<T>, Error> {
         match work.await {
             Err(error) if !error.is_final() => {

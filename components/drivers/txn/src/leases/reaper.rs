@@ -1,5 +1,13 @@
-//! The task that ends expired leases (X10). Each store runs one. Three of them count (X20), and one at a time revokes a
-//! lease (X21). Nothing but the cost depends on those two rules.
+//! The *reaper*: the task that revokes expired leases (X10). Each store runs one.
+//!
+//! Each lease has a *TTL record* (`countdown` in the code), which each written keep-alive rewrites. The reaper watches
+//! these records, and counts each lease's time to live (TTL) on its own clock. When the TTL is over, it asks the
+//! record's region leader about keep-alives that are not written. If there are none, it revokes the lease. For a long
+//! lease it also writes *checkpoints* of the remaining time, so that a restart does not give the whole TTL again.
+//!
+//! Two rules save duplicate work. Only the three reapers with a *reaper slot* (`seat`) watch and count (X20). And the
+//! region leader gives only one reaper at a time the *turn* to revoke a lease (X21). Safety depends on neither rule: a
+//! revoke is a transaction that checks the TTL record again.
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -26,19 +34,22 @@ use crate::lease_records::{Countdown, LeaseId, id_in};
 use crate::transaction::Transaction;
 use crate::watch::{Batch, Start, WatchError, WatchOptions};
 
-/// The most leases that a reaper works on while they turn out to live. Each is only a question, and many share a frame
-/// (X13).
+/// The most leases that a reaper works on at a time while most of them turn out to be alive. That is usual where
+/// leaders answer keep-alives from memory (X13). Each such lease costs only one small request to the leader, and many
+/// requests share a network frame.
 const MAX_QUESTIONS: usize = 512;
-/// The reaper in the first seat acts at once. The others wait for this time, so they seldom have anything to do.
+/// How long the reapers in the second and third slot wait after a lease is due. The reaper in the first slot acts at
+/// once, so the others seldom have anything to do.
 const DEPUTY_DELAY: Duration = Duration::from_secs(1);
-/// After a failed revoke, a reaper lets its turn run out, and another reaper go first. That one may reach the keys.
+/// How long a reaper leaves a lease alone after a failed revoke. Its turn runs out in that time, and another reaper
+/// goes first, whose store may be able to reach the keys.
 const PAUSE_AFTER_FAILURE: Duration = REAPER_SILENCE.saturating_add(DEPUTY_DELAY.saturating_mul(2));
-/// A reaper that is further behind is a problem of health.
+/// The reaper reports a health problem if its watch is stuck, or a lease is overdue, for longer than this.
 const MAX_LAG: Duration = Duration::from_secs(10);
-/// The longest pause of the task.
+/// The longest time for which the task sleeps before it updates its metrics and checks its slot.
 const TICK: Duration = Duration::from_secs(1);
 
-/// A running reaper. Its task ends with the last clone.
+/// A handle of a running reaper, the task that revokes expired leases. The task ends when the last clone is dropped.
 #[derive(Clone)]
 pub struct Reaper {
     trouble: Arc<Mutex<Option<String>>>,
@@ -46,7 +57,7 @@ pub struct Reaper {
 }
 
 impl Reaper {
-    /// A sentence that says why leases do not expire; `None` while the reaper keeps up.
+    /// Returns a sentence that says why leases do not expire, or `None` while the reaper keeps up.
     pub fn trouble(&self) -> Option<String> {
         self.trouble.lock().clone()
     }
@@ -84,13 +95,17 @@ impl Leases {
         Reaper { trouble, _running: Arc::new(running) }
     }
 
-    /// Asks the leader for the renewals that a lease's record does not show, and for the turn.
+    /// Asks the region leader whether a lease whose TTL is over has keep-alives that its TTL record does not show. The
+    /// same request asks for the turn to revoke the lease.
     async fn ask(self, due: Due, reaper: Counter) -> Reaped {
         let unwritten = match self.unwritten(due.id, due.ttl, reaper).await {
             Ok(unwritten) => unwritten,
             Err(error) => return Reaped::Failed { error, pause: Duration::ZERO },
         };
-        // The leader's clock runs on in an outage, in which the owner cannot renew (X13).
+        // The leader's "no time left" is in doubt in two cases (X13). A new leader does not know the keep-alives that
+        // its predecessor answered from memory. And the leader's clock runs on during an outage, in which the owner can
+        // send none. So the lease lives until both events are a TTL old, but no longer than the time that its record
+        // stores.
         let in_doubt = unwritten.unknown.max(due.ttl.saturating_sub(due.calm));
         let left = unwritten.left.max(in_doubt.min(due.left));
         if !left.is_zero() && !planted!("reaper-ignores-arrival") {
@@ -99,12 +114,14 @@ impl Leases {
         if unwritten.taken.is_zero() { Reaped::MayEnd(due) } else { Reaped::Taken(unwritten.taken) }
     }
 
-    /// Runs [`reap`](Self::reap), and keeps the turn meanwhile.
+    /// Runs [`reap`](Self::reap). Meanwhile repeats the request to the leader each second, which renews this reaper's
+    /// turn.
     async fn reap_in_turn(self, due: Due, reaper: Counter) -> Reaped {
         let renewals = async {
             loop {
                 self.client.host().sleep(ASKING_PERIOD).await;
-                // A checkpoint needs no turn. And the revoke goes on without it: X10 decides between two revokes.
+                // A checkpoint needs no turn. A revoke goes on even if it loses the turn: two revokes of one lease are
+                // transactions on the same record, so they do no harm (X10).
                 if due.may_end {
                     let _ = self.unwritten(due.id, due.ttl, reaper).await;
                 }
@@ -112,18 +129,21 @@ impl Leases {
         };
         let result = unless(renewals, self.reap(due)).await.expect("the renewals never end");
         result.unwrap_or_else(|error| {
-            // A full disk refuses all reapers alike, and the revoke should follow soon after its end.
+            // A full disk refuses all reapers alike, so a pause would not help. And the revoke should follow soon after
+            // the disk has room again.
             let is_disk_full = matches!(error, Error::Request(RequestError::DiskFull { .. }));
             Reaped::Failed { error, pause: if is_disk_full { Duration::ZERO } else { PAUSE_AFTER_FAILURE } }
         })
     }
 
-    /// Revokes a lease or writes its checkpoint, unless it was renewed.
+    /// Revokes a lease or writes its checkpoint, unless a keep-alive has rewritten its TTL record.
     async fn reap(&self, due: Due) -> Result<Reaped, Error> {
         let began = self.client.host().now();
         let was_in_time = AtomicBool::new(false);
-        // The moment is taken after the read. A read that has waited through an outage must not end the lease (X11).
-        // One read in time is enough: a slow revoke must reach the run that ends the lease alone.
+        // `is_counted` checks that the record is still the one that the reaper has counted, and that its read returned
+        // in time. A read that has waited through an outage must not end the lease, because the owner could send no
+        // keep-alive (X11). Only one read must be in time, and not the retries after conflicts. Otherwise a slow revoke
+        // would never reach its fallback, which ends the lease without deleting a key.
         let is_counted = |found: Option<&Countdown>| {
             let is_same = |found: &Countdown| found.renewal == due.renewal || planted!("reaper-ignores-renewal");
             was_in_time.fetch_or(self.client.host().now() <= due.valid_until, Ordering::Relaxed);
@@ -153,19 +173,22 @@ impl Leases {
     }
 }
 
-/// What the work on a lease has brought.
+/// The outcome of one job of the reaper on a lease.
 enum Reaped {
+    /// No lease has ended: the job was a checkpoint, or the TTL record had changed.
     Nothing,
-    /// The leader allows the revoke.
+    /// The leader knows no later keep-alive, and has given this reaper the turn. The revoke follows.
     MayEnd(Due),
-    /// The revoke has taken so long.
+    /// The lease is revoked. The field is the latency of the revoke.
     Revoked(Duration),
-    /// For so long, although its record is older.
+    /// The lease lives for this further time, because of a keep-alive that its TTL record does not show, or may not
+    /// show.
     Lives(Duration),
-    /// Another reaper has the turn for so long.
+    /// Another reaper has the turn to revoke the lease, for this further time.
     Taken(Duration),
     Failed {
         error: Error,
+        /// How long the reaper waits before it tries this lease again.
         pause: Duration,
     },
 }
@@ -175,13 +198,17 @@ struct Task {
     seat: Arc<Seat>,
     counts: Counts,
     report: Report,
-    /// Clients grant no lease beyond this number. They learn the count late, so the reaper takes a tenth more (J14).
+    /// The most leases that may exist: clients refuse to grant more. They learn the number of leases late, so the
+    /// reaper tracks up to a tenth more (J14).
     limit: usize,
-    /// Whether it has left leases out. It counts anew when the others are fewer than the limit.
+    /// Whether the reaper has ignored leases because there were too many. When it tracks fewer than `limit` again, it
+    /// restarts its watch to find the ignored ones.
     has_uncounted: bool,
-    /// The log names only the first key that is no record: a user can write any number of them.
+    /// Whether the log has named a key that is no valid TTL record. Only the first one is logged, because a user can
+    /// write any number of them.
     has_warned: bool,
-    /// Whether a restore or an import holds countdowns back (X15).
+    /// Whether a restore or an import is unfinished. It writes the TTL records last, so its leases cannot expire yet
+    /// (X15).
     lacks_countdowns: bool,
     /// Why the watch does not advance.
     watch_error: Option<String>,
@@ -207,14 +234,16 @@ impl Task {
         }
     }
 
-    /// Without a watch, a count would miss the outages. So each watch counts from the beginning (X11).
+    /// Drops all deadlines. The reaper sees outages only through its watch, so deadlines from before a new watch could
+    /// end a lease early. Each watch therefore counts from the beginning (X11).
     fn forget(&mut self) {
         self.counts = Counts::new(self.leases.client.host().now());
         self.lacks_countdowns = false;
         self.has_uncounted = false;
     }
 
-    /// Counts and revokes until the watch ends, the seat is lost, or the cluster has a new epoch.
+    /// Watches the TTL records, and revokes the expired leases. Returns when the watch ends or must restart, when the
+    /// slot is lost, or when the cluster has a new epoch after a change of its standby role.
     async fn follow(&mut self) -> Result<(), WatchError> {
         let leases = self.leases.clone();
         let host = leases.client.host();
@@ -231,7 +260,8 @@ impl Task {
             self.publish();
             let jobs = questions.len() + waiting.len() + writes.len();
             let is_held = self.seat.is_held() && self.seat.counter() == reaper;
-            // The running jobs end first. A revoke that is dropped leaves locks, which stop the holders' watches.
+            // Let the running jobs end first. A dropped revoke would leave locks, which hold back the resolved ts in
+            // the watches of the other reapers.
             if !is_held && jobs == 0 {
                 return Ok(());
             }
@@ -259,7 +289,7 @@ impl Task {
             let event = {
                 let mut jobs = stream::select(&mut writes, &mut questions).chain(stream::pending());
                 let job = jobs.next();
-                // The jobs come first: a stream of renewals must not keep them from running.
+                // Poll the jobs before the watch, so that a stream of keep-alives cannot starve them.
                 match host.before(host.now() + next.unwrap_or(TICK).min(TICK), select(job, pin!(watch.next()))).await {
                     Some(Either::Left((done, _))) => Either::Left(done),
                     Some(Either::Right((batch, _))) => Either::Right(batch),
@@ -290,20 +320,20 @@ impl Task {
         }
     }
 
-    /// The work on a lease is over.
+    /// Notes the outcome of the work on a lease, and queues the lease again.
     fn conclude(&mut self, id: LeaseId, reaped: Reaped, now: Instant) {
         let mut pause = Duration::ZERO;
         let mut last_error = None;
         match reaped {
             Reaped::Revoked(_) => {
                 self.report.expired(self.counts.overdue(id, now));
-                // Under load the watch needs some time to show the delete.
+                // Under load the watch needs some time to show the delete. Do not revoke again meanwhile.
                 pause = REAPER_SILENCE;
             }
             Reaped::Lives(left) => self.counts.extend(id, left, now),
             Reaped::Taken(rest) => {
                 pause = rest;
-                // The other reaper may fail for the same cause, which health should go on naming.
+                // Keep the last error for the health report: the other reaper may fail for the same cause.
                 last_error = self.last_error.take();
             }
             Reaped::Failed { error, pause: wanted } => (last_error, pause) = (Some(error), wanted),
@@ -313,6 +343,7 @@ impl Task {
         self.counts.repeat(id, pause, now);
     }
 
+    /// Passes a batch of the watch, with its resolved ts and its TTL records, to `counts`.
     fn take(&mut self, batch: Batch, now: Instant) {
         self.watch_error = batch.stall.map(|stall| stall.to_string());
         if let Some(resolved) = batch.resolved {
@@ -340,6 +371,7 @@ impl Task {
         }
     }
 
+    /// Publishes the number of leases, the metrics and the health report, and tells `seat` whether the watch is stuck.
     fn publish(&self) {
         let now = self.leases.client.host().now();
         let silence = now.since(self.counts.heard_at());
@@ -394,7 +426,7 @@ impl Report {
         }
     }
 
-    /// The log gets only the beginning and the end of a trouble.
+    /// Sets or clears the health problem. The log gets only the beginning and the end of a problem.
     fn trouble(&self, trouble: Option<String>) {
         let before = std::mem::replace(&mut *self.trouble.lock(), trouble.clone());
         match (before, trouble) {

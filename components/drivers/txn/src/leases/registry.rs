@@ -1,4 +1,10 @@
-//! The leases below one prefix, by their ids: renewals and questions.
+//! [`Leases`], the entry point for the key leases below one prefix. This file has keep-alives, and the requests that
+//! read a lease's remaining time, its keys, and the list of leases.
+//!
+//! Each lease has a *TTL record* (`countdown` in the code, the key `r/id`), which a keep-alive rewrites. With *TTL
+//! slack* (`credit`), that write stores a minute more than the time to live (TTL), and the region leader answers the
+//! next keep-alives from memory. The *reaper* is the task that revokes expired leases. In a long lease's TTL record it
+//! writes *checkpoints* of the remaining time.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,8 +31,10 @@ pub struct Leases {
     pub(super) client: Client,
     pub(super) cluster: ClusterId,
     pub(super) records: Arc<Records>,
+    /// Whether keep-alives store TTL slack.
     has_credit: bool,
-    /// With this, the reaper sweeps the lists (X19).
+    /// If set, the reaper also removes outdated entries from the leases' key lists, and rests for this time between two
+    /// passes (X19).
     pub(super) sweep_period: Option<Duration>,
 }
 
@@ -34,43 +42,46 @@ pub struct Leases {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TimeToLive {
-    /// The time that each renewal gives.
+    /// The time that each keep-alive gives.
     pub granted: Duration,
-    /// An estimate of the rest, by the cluster's timestamps. After an outage the lease lives longer than this.
+    /// An estimate of the remaining time, from the cluster's timestamps. After an outage the lease lives longer than
+    /// this.
     pub left: Duration,
 }
 
-/// How long a lease lives by renewals that are not written.
+/// What the region leader knows of a lease beyond its TTL record.
 pub(super) struct Unwritten {
-    /// By the last one that has arrived at the leader (X12).
+    /// How long the lease still lives by the last keep-alive that has arrived at this leader, and is not written (X12).
     pub(super) left: Duration,
-    /// By one that an earlier leader may have answered on credit (X13).
+    /// How long the lease may still live by a keep-alive that this leader does not know, because an earlier leader
+    /// answered it from memory (X13).
     pub(super) unknown: Duration,
-    /// For how long another reaper has the turn to revoke the lease (X21).
+    /// For how long another reaper still has the exclusive right to revoke the lease (X21).
     pub(super) taken: Duration,
 }
 
 impl Leases {
-    /// Starts nothing: leases expire only while some process runs a reaper for the prefix.
+    /// Returns a handle for the leases below `prefix`. Starts no task: leases expire only while some process runs a
+    /// reaper for the prefix.
     pub fn new(client: &Client, cluster: ClusterId, prefix: Bytes) -> Self {
         let records = Arc::new(Records::new(prefix));
         let client = client.with_lease_records(Arc::clone(&records));
         Self { client, cluster, records, has_credit: false, sweep_period: None }
     }
 
-    /// The same leases, whose leader answers most renewals without a write (X13). After an election or an outage, such
-    /// a lease may live up to a minute longer.
+    /// Returns a handle for the same leases, whose keep-alives store TTL slack. The region leader then answers most
+    /// keep-alives without a write (X13). After an election or an outage, such a lease may live up to a minute longer.
     #[must_use]
     pub fn with_credit(self) -> Self {
         Self { has_credit: true, ..self }
     }
 
-    /// The client whose transactions can use these leases.
+    /// Returns the client whose transactions can use these leases.
     pub fn client(&self) -> &Client {
         &self.client
     }
 
-    /// The keys of the records.
+    /// Returns the builder of the keys under which the leases are stored.
     pub fn records(&self) -> &Records {
         &self.records
     }
@@ -78,7 +89,7 @@ impl Leases {
     /// Gives a lease its whole time to live again, counted from this call. Returns that time.
     ///
     /// # Errors
-    /// `LeaseEnded`, and those of a transaction. After any other error the call may simply be repeated.
+    /// `LeaseEnded`, and the errors of a transaction. After any error but `LeaseEnded` the call may simply be repeated.
     pub fn keep_alive(&self, id: LeaseId) -> BoxFuture<'_, Result<Duration, Error>> {
         Box::pin(async move {
             let footprint = Footprint { keys: vec![self.records.countdown(id)], ranges: Vec::new() };
@@ -92,8 +103,9 @@ impl Leases {
         })
     }
 
+    /// Rewrites a lease's TTL record in `txn`, with the whole TTL plus the TTL slack `credit`. Returns the TTL.
     pub(super) async fn renew_in(&self, txn: &Transaction, id: LeaseId, credit: Duration) -> Result<Duration, Error> {
-        // The read is the rule: a blind put would bring a revoked lease back (X9).
+        // Read the record first: a blind put would bring a revoked lease back (X9).
         let found = self.countdown(txn, id).await?.filter(|countdown| !countdown.has_ended());
         let start_ts = txn.start().await?;
         planted!("renewal-blind", found = found.or(Some(Countdown::full(crate::MIN_LEASE_TTL, start_ts))));
@@ -105,8 +117,9 @@ impl Leases {
         Ok(ttl)
     }
 
-    /// Asks the leader for the renewals that a lease's record does not show. A leader of release 0.3 knows none. A
-    /// reaper names itself, and so asks for the turn.
+    /// Asks the region leader about the keep-alives that a lease's TTL record does not show. A leader of release 0.3
+    /// does not know the request, which counts as an empty answer. If `counter` names a reaper, the request also asks
+    /// for the exclusive right to revoke the lease.
     pub(super) async fn unwritten(&self, id: LeaseId, ttl: Duration, counter: Counter) -> Result<Unwritten, Error> {
         let key = self.records.countdown(id);
         let Counter { reaper, epoch } = counter;
@@ -123,24 +136,26 @@ impl Leases {
         })
     }
 
-    /// `None` if the lease has ended.
+    /// Returns how long a lease still lives, or `None` if it has ended.
     ///
     /// # Errors
-    /// Those of a read. The same holds for the other questions.
+    /// The errors of a read. The other methods that only read have the same errors.
     pub async fn time_to_live(&self, id: LeaseId) -> Result<Option<TimeToLive>, Error> {
         self.time_to_live_at(id, self.client.timestamp().await?).await
     }
 
-    /// The same at a timestamp that the oracle has just given.
+    /// Like `time_to_live`, but reads at `now`, which must be a fresh timestamp of the TSO.
     pub async fn time_to_live_at(&self, id: LeaseId, now: Timestamp) -> Result<Option<TimeToLive>, Error> {
         let txn = Transaction::new(self.client.cluster().clone(), options(), Some(now));
         let living = self.countdown(&txn, id).await?.filter(|countdown| !countdown.has_ended());
         let Some(countdown) = living else { return Ok(None) };
-        // A greater age is a jump of the timestamps or an outage, or a reaper would have written a checkpoint.
+        // A reaper rewrites the record in each checkpoint period. So a greater age comes from a jump of the timestamps
+        // or from an outage, and neither counts against the lease.
         let age = now.since(countdown.written).min(countdown.checkpoint_period());
         let mut left = countdown.left.saturating_sub(age);
         let has_credit = countdown.left > countdown.ttl;
-        // A checkpoint hides whether its renewal had a credit.
+        // After a checkpoint, the record no longer shows whether its keep-alive stored TTL slack. So ask the leader in
+        // that case too.
         if has_credit || self.has_credit && countdown.written != countdown.renewal {
             let unwritten = self.unwritten(id, countdown.ttl, Counter::default()).await?;
             if has_credit || !unwritten.left.is_zero() {
@@ -151,12 +166,12 @@ impl Leases {
         Ok(Some(TimeToLive { granted: countdown.ttl, left }))
     }
 
-    /// The first `limit` keys that the end of a lease would delete now, in their order.
+    /// Returns the first `limit` keys that the end of a lease would delete now, in key order.
     pub async fn keys(&self, id: LeaseId, limit: usize) -> Result<Vec<Bytes>, Error> {
         self.keys_at(id, limit, self.client.timestamp().await?).await
     }
 
-    /// The same at a timestamp.
+    /// Like `keys`, but reads at the timestamp `at`.
     pub async fn keys_at(&self, id: LeaseId, limit: usize, at: Timestamp) -> Result<Vec<Bytes>, Error> {
         let mut keys = BTreeSet::new();
         self.visit_keys(id, at, |key| {
@@ -167,8 +182,10 @@ impl Leases {
         Ok(keys.into_iter().take(limit).collect())
     }
 
-    /// Shows the keys of a lease to `visit`, until it says no. Returns whether it has always said yes. At the etcd port
-    /// the keys with tickets come last, and a key may come twice.
+    /// Calls `visit` with each key of a lease, until it returns false. Returns true if `visit` has accepted all keys.
+    ///
+    /// At the etcd port the keys are not always sorted. A key that was put in another region than its lease's records
+    /// is listed by a *ticket* (X16), and those keys come last. A key with both kinds of entry comes twice.
     pub async fn visit_keys(
         &self,
         id: LeaseId,
@@ -189,7 +206,7 @@ impl Leases {
         Ok(true)
     }
 
-    /// The first `limit` living leases whose ids lie above `after`, in the order of their ids.
+    /// Returns the first `limit` living leases whose ids lie above `after`, in the order of their ids.
     pub async fn list(&self, after: Option<LeaseId>, limit: usize) -> Result<Vec<LeaseId>, Error> {
         let all = self.records.all_living();
         let start = after.map_or(all.start, |after| successor(&self.records.living(after)));
@@ -197,7 +214,7 @@ impl Leases {
         Ok(living.iter().filter_map(|(key, _)| id_in(key)).collect())
     }
 
-    /// The same leases, with another [timeout](Client::with_timeout).
+    /// Returns a handle for the same leases, with another [timeout](Client::with_timeout).
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         Self { client: self.client.with_timeout(timeout), ..self.clone() }
@@ -214,11 +231,13 @@ impl Leases {
     }
 }
 
-/// For the transactions on leases. The locks of a dead process stop the reapers' watches, so those locks are short.
+/// Returns the options of the transactions on leases. Their locks expire after a second, because the locks of a dead
+/// process hold back the resolved ts of the reapers' watches, and so stop all expiry.
 pub(super) fn options() -> TxnOptions {
     TxnOptions { lock_ttl: Some(Duration::from_secs(1)), ..TxnOptions::default() }
 }
 
+/// Returns the error for a key below the prefix of the leases that is not one of their records.
 pub(super) fn foreign(key: &[u8]) -> Error {
     Error::aborted(format!(
         "key {} is no record of a lease: delete it, and write nothing below that prefix",

@@ -1,4 +1,10 @@
-//! Ends a lease, and deletes its keys (X9, X10, X18).
+//! Revokes a lease: ends it, and deletes its keys (X9, X10, X18). A lease with many keys takes several transactions,
+//! the *steps*. The first step ends the lease.
+//!
+//! A lease has the records `l/id`, which says that it lives, and `r/id`, its TTL record (`countdown` in the code). Its
+//! *list* `k/id/` has an *entry* for each key, and `o/key` names the lease of a key. An entry is *stale* if its key no
+//! longer has the lease, for example after a later put. A *ticket* is an entry that the etcd port writes ahead of the
+//! key itself. The *reaper* is the task that revokes expired leases.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -20,17 +26,17 @@ use crate::transaction::{Transaction, TxnOptions};
 
 /// The most keys that one transaction of a revoke deletes.
 pub(super) const MAX_KEYS_AT_ONCE: usize = if cfg!(test) { 16 } else { 4096 };
-/// After so many conflicts a revoke first ends the lease alone. Otherwise a stream of leased puts could keep the lease
-/// for ever.
+/// After this number of conflicts, a revoke first ends the lease in a transaction that reads and deletes none of its
+/// keys. Otherwise a stream of leased puts could keep the lease alive for ever.
 const MAX_CONFLICTS: usize = 4;
 
-/// Says whether a revoke may go on, when its transaction has read the record.
+/// Decides whether a revoke may go on. The argument is the TTL record that the revoke's transaction has read.
 pub(super) type Condition<'a> = &'a (dyn Fn(Option<&Countdown>) -> bool + Send + Sync);
 
 /// One committed transaction of a revoke.
 struct Step {
     commit_ts: Timestamp,
-    /// False if an earlier transaction has ended the lease, and has left keys.
+    /// False if an earlier transaction had ended the lease already, and had left keys to delete.
     was_living: bool,
     /// Whether no key remains.
     is_done: bool,
@@ -41,7 +47,7 @@ impl Leases {
     /// or if it had ended before. A grant of this id whose outcome was unknown cannot take effect afterwards.
     ///
     /// # Errors
-    /// Those of a transaction. The call may simply be repeated.
+    /// The errors of a transaction. The call may simply be repeated.
     pub async fn revoke(&self, id: LeaseId) -> Result<Option<Timestamp>, Error> {
         let records = &self.records;
         let keys = vec![records.living(id), records.countdown(id)];
@@ -52,11 +58,11 @@ impl Leases {
         }
     }
 
-    /// The first step of a [revoke](Self::revoke), in a serializable transaction of the caller. Returns whether no key
-    /// remains. A reaper deletes the remaining keys.
+    /// Runs the first step of a [revoke](Self::revoke) in the caller's transaction, which must be serializable. Returns
+    /// whether no key remains. A reaper deletes the remaining keys.
     ///
     /// # Errors
-    /// Those of a read.
+    /// The errors of a read.
     pub fn revoke_in<'a>(&'a self, txn: &'a Transaction, id: LeaseId) -> BoxFuture<'a, Result<bool, Error>> {
         Box::pin(async move {
             let found = self.countdown(txn, id).await?;
@@ -64,7 +70,8 @@ impl Leases {
         })
     }
 
-    /// The condition reads `r/id`, and the revoke writes it. So a renewal in between is a conflict (X10).
+    /// Revokes a lease if `condition` accepts its TTL record. One transaction reads and writes that record, so a
+    /// keep-alive between the check and the commit causes a conflict, and the check runs again (X10).
     pub(super) fn revoke_if<'a>(
         &'a self,
         id: LeaseId,
@@ -74,9 +81,11 @@ impl Leases {
             let Some(mut last) = self.step(id, condition).await? else { return Ok(None) };
             let was_living = last.was_living;
             while !last.is_done {
-                // Another process may finish the revoke, and the id may then be granted again.
+                // Go on only while the record is that of an ended lease. Another process may finish the revoke, and the
+                // id may then be granted again.
                 let next = self.step(id, &|found| found.is_some_and(Countdown::has_ended)).await;
-                // A conflict or a refusal would say that the revoke has had no effect.
+                // The first step has committed. A conflict or a denial would tell the caller that the revoke has had no
+                // effect, so report an unknown outcome instead.
                 let next =
                     next.map_err(
                         |error| if error.is_conflict() || error.is_denied() { error.undetermined() } else { error },
@@ -87,7 +96,8 @@ impl Leases {
         })
     }
 
-    /// One transaction. Gives `None` if it has found no lease to end.
+    /// Runs one transaction of a revoke, with retries. Returns `None` if there is no TTL record, or if `condition`
+    /// refuses it.
     async fn step(&self, id: LeaseId, condition: Condition<'_>) -> Result<Option<Step>, Error> {
         let runs = &AtomicUsize::new(0);
         let last = &Mutex::new(None);
@@ -108,7 +118,8 @@ impl Leases {
         Ok(commit_ts.zip(outcome).map(|(commit_ts, (was_living, is_done))| Step { commit_ts, was_living, is_done }))
     }
 
-    /// Ends the lease, and deletes up to `limit` keys. Returns whether no key remains.
+    /// Ends the lease in `txn`, and deletes up to `limit` keys. `found` is the TTL record that `txn` has read. Returns
+    /// whether no key remains.
     pub(super) async fn delete(
         &self,
         txn: &Transaction,
@@ -129,19 +140,23 @@ impl Leases {
                 Attachment::Overwritten | Attachment::Moved => {}
             }
         }
-        // Also without a lease: a grant that is still on its way conflicts with this write (F4).
+        // Delete `l/id` even if no lease was found. A delayed grant of this id then conflicts with this write, and
+        // cannot take effect after the revoke (F4).
         txn.delete(records.living(id));
         if is_last {
             txn.delete(records.countdown(id));
         } else {
-            // The record stays until the last key is gone, so the reapers go on if this process dies.
+            // The TTL record stays, with no time left, until the last key is gone. So the reapers finish the revoke if
+            // this process dies.
             let countdown = found.unwrap_or(Countdown::full(Duration::ZERO, start_ts));
             txn.put(records.countdown(id), Countdown { left: Duration::ZERO, written: start_ts, ..countdown }.encode());
         }
         Ok(is_last)
     }
 
-    /// The entries for one transaction: those of up to `limit` keys, and up to `limit` stale ones (X18).
+    /// Reads the entries that one transaction deletes: those of up to `limit` keys, and up to `limit` stale ones. Where
+    /// lists have tickets, stale entries do not count as keys, because etcd deletes a lease's keys in one revision
+    /// (X18).
     async fn next_part(
         &self,
         txn: &Transaction,
@@ -157,8 +172,9 @@ impl Leases {
                 _ if planted!("revoke-unvalidated") => snapshot.scan(rest.clone(), limit).await?,
                 _ => txn.scan(rest.clone(), limit).await?,
             };
-            // These reads need no validation: the prewrite checks each key that is written. A key that stays may change
-            // all the time.
+            // The listed keys are read outside of `txn`, so the commit does not validate these reads. The prewrite
+            // checks each key that is deleted. A key that stays may change all the time, and would starve a revoke that
+            // validated it.
             if planted!("revoke-unfenced") {
                 found.extend(claims(snapshot, &listed).await?);
             } else {
@@ -173,14 +189,15 @@ impl Leases {
             if keys_in(&found, limit).len() == limit {
                 return Ok(Part::of(found, limit, false));
             } else if found.iter().filter(|(_, attachment)| attachment.is_stale()).count() >= limit {
-                // The keys may be so few that they must go in one revision. They wait until the list is short.
+                // Delete only stale entries in this step. The lease may have so few keys that they must all go in one
+                // revision, so they wait until one step can read the whole list.
                 found.retain(|(_, attachment)| attachment.is_stale());
                 return Ok(Part::of(found, limit, false));
             }
         }
     }
 
-    /// Deletes an entry, and an `o/key` that names its lease.
+    /// Deletes an entry. Also deletes its key's record `o/key`, if that record still names the entry's lease.
     pub(super) fn unlist(&self, txn: &Transaction, entry: &Entry, attachment: &Attachment) {
         txn.delete(&entry.name);
         if !entry.is_ticket && matches!(attachment, Attachment::Holds | Attachment::Overwritten) {
@@ -191,13 +208,15 @@ impl Leases {
 
 /// What one transaction of a revoke deletes.
 struct Part {
+    /// The entries, each with whether its key still has the lease.
     claims: Vec<(Entry, Attachment)>,
     /// Whether no entry remains.
     is_last: bool,
 }
 
 impl Part {
-    /// `is_whole` says whether the claims are all of the list.
+    /// Selects the entries of the first `limit` keys, and the first `limit` stale entries. `is_whole` says whether
+    /// `claims` reaches the end of the lease's list.
     fn of(claims: Vec<(Entry, Attachment)>, limit: usize, is_whole: bool) -> Self {
         let keys = keys_in(&claims, limit);
         let count = claims.len();
@@ -214,7 +233,8 @@ impl Part {
     }
 }
 
-/// The first `limit` keys that the lease still has. A key may have two entries.
+/// Returns the first `limit` distinct keys that the lease still has. A key may have two entries: a plain one and a
+/// ticket.
 fn keys_in(claims: &[(Entry, Attachment)], limit: usize) -> BTreeSet<Bytes> {
     let mut keys = BTreeSet::new();
     for (entry, attachment) in claims {

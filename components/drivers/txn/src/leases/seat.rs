@@ -1,4 +1,8 @@
-//! A reaper's side of the seats (X20). Only the holder of a seat watches the leases and counts their time.
+//! Asks for a *reaper slot* (`seat` in the code), and keeps it (X20).
+//!
+//! Each store runs a *reaper*, the task that revokes expired leases. If all of them watched the leases' TTL records
+//! (`countdowns`), each grant would cost work at every store. So the region leader of the first TTL record hands out
+//! three slots, and only their holders track expiry.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -11,36 +15,44 @@ use types::{Instant, planted};
 
 use super::registry::Leases;
 
-/// The pause between two questions: a third of the silence after which the leader gives a seat or a turn away.
+/// The pause between two requests that renew a reaper slot, or the right to revoke one lease. The leader gives either
+/// away after three such periods without a request.
 pub const ASKING_PERIOD: Duration = Duration::from_secs(mvcc::REAPER_SILENCE.as_secs() / 3);
-/// Longer than an election, so that an election does not make all reapers count.
+/// The timeout of a request for a slot. A reaper without an answer tracks expiry, so the timeout is longer than an
+/// election: otherwise each election would make all reapers do that work.
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout for finding the region of the first TTL record.
 const LOCATE_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// A reaper, with the cluster's epoch at the beginning of its count (M10). The default is no reaper.
+/// Identifies a reaper in its requests about a lease. The default value means that the caller is no reaper.
 #[derive(Clone, Copy, Default, PartialEq)]
 pub struct Counter {
     pub reaper: u64,
+    /// The cluster's epoch when the reaper began to count. The epoch rises with changes of the cluster's standby role.
+    /// A leader allows no revoke by a count from an earlier epoch, because the owner may have sent its keep-alives to
+    /// the other cluster (M10).
     pub epoch: u64,
 }
 
-/// What one reaper knows of its seat.
+/// What one reaper knows of its slot.
 pub struct Seat {
     leases: Leases,
-    /// Names the reaper at the leaders. It is never zero, and new at each start.
+    /// The reaper's random id, by which the leaders know it. The id is never zero, and is new at each start.
     reaper: u64,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    /// From 1 on, or zero without a seat.
+    /// The number of the slot, from 1 on, or zero without a slot.
     number: u32,
+    /// Since when the reaper has held a slot without a break. The leader prefers the longest holders.
     held_since: Option<Instant>,
     /// The number of leases in the leader's last answer.
     leases: usize,
+    /// Whether the reaper's watch of the TTL records has stopped advancing.
     is_stuck: bool,
-    /// The highest epoch that a leader has named.
+    /// The highest epoch of the cluster that a leader has reported.
     epoch: u64,
 }
 
@@ -50,12 +62,12 @@ impl Seat {
         Self { leases: leases.clone(), reaper, state: Mutex::default() }
     }
 
-    /// From 1 on, or zero without a seat.
+    /// Returns the number of the slot, from 1 on, or zero without a slot.
     pub fn number(&self) -> u32 {
         self.state.lock().number
     }
 
-    /// Names a count that begins now.
+    /// Returns the reaper's id with the present epoch. The reaper calls this when it begins to count.
     pub fn counter(&self) -> Counter {
         Counter { reaper: self.reaper, epoch: self.state.lock().epoch }
     }
@@ -64,23 +76,25 @@ impl Seat {
         self.number() > 0
     }
 
-    /// For work that the cluster needs only once. This is advice: two reapers may believe it for a while, or none.
+    /// Returns whether this reaper has the first slot, which does the work that the cluster needs only once. This is
+    /// only a hint: for a while, two reapers may believe that they have it, or none.
     pub fn is_first(&self) -> bool {
         self.number() == 1
     }
 
-    /// How many leases the holders count.
+    /// Returns how many leases the holders of the slots track.
     pub fn leases(&self) -> usize {
         self.state.lock().leases
     }
 
-    /// A reaper whose watch is stuck does not ask. So it keeps its counts, and leaves its seat to one that may work.
+    /// Notes whether the reaper's watch is stuck. A stuck reaper stops asking for its slot, so the leader gives the
+    /// slot to a reaper that may work. The stuck reaper acts as if it had got no answer, and keeps its deadlines.
     pub fn set_stuck(&self, is_stuck: bool) {
         self.state.lock().is_stuck = is_stuck;
     }
 
-    /// Asks the first leader of the countdowns for a seat. Without an answer each reaper counts: the leader may be of a
-    /// release without seats.
+    /// Asks the leader of the first TTL record whether this store is one of the three that track expiry. Without an
+    /// answer, the store tracks expiry anyway: the leader may run a release without slots.
     pub async fn ask(&self) {
         let Leases { client, records, .. } = &self.leases;
         let host = client.host();
@@ -98,7 +112,7 @@ impl Seat {
             leases: records.counted.load(Ordering::Relaxed) as u64,
         };
         let unanswered = SeatResponse { seat: if is_at_leader { 1 } else { 2 }, leases: request.leases, epoch: 0 };
-        // These questions are no traffic, so quiet regions still merge (T6).
+        // Background requests do not count as traffic, so quiet regions still merge (T6).
         let cluster = client.cluster().in_background().with_timeout(TIMEOUT);
         let answer = if is_stuck { None } else { cluster.call(&key, request).await.ok() };
         let SeatResponse { seat, leases, epoch } = answer.unwrap_or(unanswered);
@@ -110,7 +124,7 @@ impl Seat {
         state.leases = leases as usize;
     }
 
-    /// Keeps the seat for ever.
+    /// Repeats the request for the slot each second. Never returns.
     pub async fn keep(&self) {
         loop {
             self.leases.client.host().sleep(ASKING_PERIOD).await;
@@ -118,7 +132,7 @@ impl Seat {
         }
     }
 
-    /// Whether this store leads the first region of the countdowns.
+    /// Returns whether this store leads the region of the first TTL record.
     async fn is_at_leader(&self) -> bool {
         let host = self.leases.client.host();
         let target = Target::at(key::encode(&self.leases.records.all_countdowns().start), host.now() + LOCATE_TIMEOUT);

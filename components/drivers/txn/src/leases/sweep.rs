@@ -1,5 +1,11 @@
-//! Removes stale entries from the lists of leases (X19). A write that takes a key from its lease may leave the entry,
-//! and a lease that is renewed for ever would collect them.
+//! The *sweep*: a background pass that removes stale entries from the key lists of leases (X19).
+//!
+//! Each lease has a *list* with one *entry* for each of its keys. A write that takes a key from its lease may leave the
+//! entry behind, which is then *stale*. A lease that is kept alive for ever would collect such entries without bound.
+//!
+//! A *ticket* is an entry that is written ahead of its key's put, so it looks stale while that put is on its way.
+//! Before the sweep deletes a ticket, it *seals* the lease at the key's region leader, which then refuses all puts with
+//! older tickets.
 
 use std::time::Duration;
 
@@ -14,21 +20,24 @@ use crate::error::Error;
 use crate::snapshot::{Snapshot, VersionScan, Versioned};
 use crate::transaction::Transaction;
 
-/// The entries of one transaction.
+/// The scan for one page of entries. Each page is swept in one transaction.
 const PAGE: VersionScan = VersionScan { limit: 256, is_backward: false, keys_only: false };
-/// The pause for each entry that stays. Stale entries cause none, so the sweep gets quicker when they pile up.
+/// The pause after a page, for each entry that stays. Stale entries cause no pause, so the sweep gets quicker when they
+/// pile up.
 const PAUSE: Duration = Duration::from_millis(2);
 
 impl Leases {
-    /// The same leases, whose reaper sweeps their lists. It rests for `period` between two walks, and leaves younger
-    /// entries alone: most of those are used again.
+    /// Returns a handle for the same leases, whose reaper (the task that revokes expired leases) also sweeps their
+    /// lists. The sweep rests for `period` between two passes. It leaves entries that are younger than `period` alone,
+    /// because most of those are used again.
     #[must_use]
     pub fn with_sweep(mut self, period: Duration) -> Self {
         self.sweep_period = Some(period);
         self
     }
 
-    /// Walks the lists again and again, while `is_mine` says yes. Two sweeps at a time only waste work.
+    /// Sweeps the lists again and again. Skips its work while `is_mine` returns false. Two sweeps at a time only waste
+    /// work.
     pub(super) async fn sweep(&self, is_mine: impl Fn() -> bool, metrics: &LeaseMetrics, logger: &Logger) {
         let Some(period) = self.sweep_period else { return };
         let mut rest = None;
@@ -42,7 +51,8 @@ impl Leases {
             let range = rest.clone().unwrap_or_else(|| self.records.all_listed());
             let swept = async {
                 let (snapshot, page, beyond) = self.page(range).await?;
-                // Before the keys are read: one absent region must not stop the walk at its page.
+                // Advance the position before the listed keys are read. Otherwise one unavailable region would stop the
+                // sweep at this page for ever.
                 rest = beyond;
                 Ok::<_, Error>((page.len(), self.remove_stale(&snapshot, &page, period).await?))
             };
@@ -56,14 +66,14 @@ impl Leases {
         }
     }
 
-    /// Sweeps the first entries now, whatever their age. Returns how many it has removed.
+    /// Sweeps the first page of entries now, whatever their age. Returns how many entries it has removed.
     #[doc(hidden)]
     pub async fn sweep_now(&self) -> Result<usize, Error> {
         let (snapshot, page, _) = self.page(self.records.all_listed()).await?;
         self.remove_stale(&snapshot, &page, Duration::ZERO).await
     }
 
-    /// The present, its first entries in a range, and the rest of the range.
+    /// Returns a fresh snapshot, its first page of entries in `range`, and the rest of the range if there is one.
     async fn page(&self, range: KeyRange) -> Result<(Snapshot, Vec<Versioned>, Option<KeyRange>), Error> {
         let cluster = self.client.cluster().in_background();
         let snapshot = Snapshot::new(cluster.clone(), cluster.timestamp().await?);
@@ -71,13 +81,14 @@ impl Leases {
         Ok((snapshot, page, rest))
     }
 
-    /// Returns how many entries it has removed.
+    /// Deletes the stale entries of a page that are at least `min_age` old. Returns how many it has deleted.
     async fn remove_stale(&self, snapshot: &Snapshot, page: &[Versioned], min_age: Duration) -> Result<usize, Error> {
         let cluster = snapshot.cluster.clone();
         let start_ts = snapshot.timestamp();
         let old = page.iter().filter(|entry| start_ts.since(entry.commit) >= min_age);
         let mut listed = Vec::from_iter(old.map(|entry| (entry.key.clone(), entry.value.clone())));
-        // A read first, because a seal refuses the puts of its lease that are on their way.
+        // Find the stale entries by a plain read first, and seal only their leases. A seal makes the leased puts that
+        // are on their way retry.
         let mut stale = claims(snapshot, &listed).await?;
         stale.retain(|(_, attachment)| attachment.is_stale());
         if !planted!("sweep-unfenced") {
@@ -85,12 +96,13 @@ impl Leases {
             stale = sealed_claims(snapshot, &listed).await?;
             stale.retain(|(_, attachment)| attachment.is_stale());
         }
-        // The transaction starts at the seal. So each ticket that the seal has not ended is a conflict.
+        // The transaction's start timestamp is that of the seal. A ticket that was written again after it is still
+        // valid, and makes this commit fail with a conflict.
         planted!("sweep-blind", start_ts = cluster.timestamp().await?);
         let txn = Transaction::new(cluster, options(), Some(start_ts));
         stale.iter().for_each(|(entry, attachment)| self.unlist(&txn, entry, attachment));
         match txn.commit().await {
-            // The next walk finds what is still stale.
+            // The next pass finds the entries that are still stale.
             Err(error) if error.is_conflict() => Ok(0),
             result => result.map(|_| stale.len()),
         }

@@ -1,8 +1,11 @@
-//! Leased puts as two commands, for keys whose region lacks the records of the leases (X16, X17).
+//! Leased puts of the etcd port whose key lies in another region than the records of the lease (X16, X17). Such a put
+//! runs as two *commands*, which cost less than a two-phase commit. A command is a call of a stored procedure at one
+//! region's leader.
 //!
 //! An example: a client puts a key with lease 7. The first command finds that the lease lives, and writes a *ticket*
-//! for the key into the lease's list. The second command writes the key. A revoke between the two finds the ticket, and
-//! *seals* the lease at the key's leader, which then refuses the second command.
+//! into the lease's list of keys. A ticket is an entry which says that the key may have the lease; the key's value
+//! decides. The second command writes the key. A revoke between the two commands finds the ticket, and *seals* the
+//! lease at the key's leader. That leader then refuses puts with older tickets, and so the second command.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,10 +24,11 @@ use crate::resolver::LockResolver;
 use crate::snapshot::Snapshot;
 use crate::transaction::Transaction;
 
-/// After so many refusals of its tickets a write becomes a transaction.
+/// After a leader has refused its tickets this number of times, a write runs as an ordinary transaction.
 const MAX_REFUSALS: usize = 2;
 
-/// Takes `LeasedKeys`, and writes a ticket for each. Fails if one of the leases has ended.
+/// The procedure of the first command. It takes `LeasedKeys`, and writes a ticket for each key. It fails if one of the
+/// leases has ended.
 pub(super) const TICKET: Procedure = Procedure { number: 8, passes_full_disk: false, run: write_tickets };
 
 fn write_tickets<'a>(leases: &'a Leases, txn: &'a Transaction, argument: Bytes) -> Answering<'a> {
@@ -38,7 +42,8 @@ fn write_tickets<'a>(leases: &'a Leases, txn: &'a Transaction, argument: Bytes) 
             if planted!("ticket-not-rewritten") && txn.get(&ticket).await?.is_some() {
                 continue;
             }
-            // Also if the ticket exists: a sweep that has sealed the lease before this command must lose a conflict.
+            // Write the ticket even if it exists. A sweep (the task that removes unused tickets) may be about to delete
+            // the old one, and this write makes that sweep fail with a conflict.
             txn.put(ticket, []);
         }
         Ok(Bytes::new())
@@ -46,10 +51,11 @@ fn write_tickets<'a>(leases: &'a Leases, txn: &'a Transaction, argument: Bytes) 
 }
 
 impl Leases {
-    /// Whether the keys of a command share a region that lacks some records of the leases, as far as this client knows.
+    /// Returns whether all keys of a command lie in one region, and that region lacks some records of the leases. The
+    /// answer comes from this client's region cache, and may be outdated.
     ///
     /// # Errors
-    /// When the coordinator does not name the region.
+    /// Fails if the coordinator does not name the region.
     pub async fn lie_apart(&self, footprint: &Footprint) -> Result<bool, Error> {
         let Footprint { keys, ranges } = footprint;
         let Some(any) = keys.first().or(ranges.first().map(|range| &range.start)) else { return Ok(false) };
@@ -59,11 +65,12 @@ impl Leases {
             && ranges.iter().all(|range| region.encloses(range)))
     }
 
-    /// [`submit`](Self::submit) for a procedure that touches no record of a lease. It may put the keys of `attached`,
-    /// each with a value that names that lease. All stores must know tickets.
+    /// Like [`submit`](Self::submit), for a procedure that touches no record of a lease. The procedure may put the keys
+    /// of `attached`, each with a value that names the given lease. This method first writes the tickets for those
+    /// keys. All stores must run a release that knows tickets.
     ///
     /// # Errors
-    /// Those of a commit.
+    /// The errors of a commit.
     pub async fn submit_apart(
         &self,
         procedure: Procedure,
@@ -78,7 +85,8 @@ impl Leases {
         for _ in 0..MAX_REFUSALS {
             let tickets = if needs_tickets { self.take_tickets(attached).await? } else { None };
             if needs_tickets && tickets.is_none() {
-                // A lease may have ended. Only the transaction knows whether a branch with that lease is taken.
+                // A lease may have ended. That is an error only if the etcd Txn takes a branch with that lease, so the
+                // caller must run a transaction to find out.
                 let ended = Error::LeaseEnded { lease: attached[0].0 };
                 return if planted!("first-command-answers") { Err(ended) } else { Ok(None) };
             }
@@ -99,6 +107,8 @@ impl Leases {
         Ok(None)
     }
 
+    /// Runs the first command. Returns the leases with the tickets' commit timestamp, or `None` if the command has had
+    /// no effect.
     async fn take_tickets(&self, attached: &[(LeaseId, Bytes)]) -> Result<Option<Tickets>, Error> {
         let leases = BTreeSet::from_iter(attached.iter().map(|(lease, _)| *lease));
         let living = leases.iter().map(|lease| self.records.living(*lease));
@@ -110,8 +120,12 @@ impl Leases {
     }
 }
 
-/// [`claims`] for a transaction that will delete the entries. After this call, a key gets the lease of such an entry
-/// only by a write of an entry above the snapshot. A procedure cannot seal, so with a ticket it becomes a transaction.
+/// Like [`claims`], returns whether the leases still have the keys of these entries, but for a transaction that will
+/// delete the entries. Seals the leases of the tickets first. After this call, a key can get the lease of such an entry
+/// only if that entry is written again after the snapshot, which conflicts with the delete.
+///
+/// A stored procedure cannot send a seal. So a revoke that meets a ticket fails as a command, and runs as a
+/// transaction.
 pub(super) async fn sealed_claims(
     snapshot: &Snapshot,
     listed: &[(Bytes, Bytes)],
@@ -132,7 +146,8 @@ pub(super) async fn sealed_claims(
     Ok(claims)
 }
 
-/// Ends the tickets up to the snapshot. Gives the leases that the newest values of their keys name.
+/// Makes the leaders of the tickets' keys refuse all tickets of these leases up to the snapshot's timestamp. Returns
+/// each key whose newest value names a lease, with that lease. Locks on the keys are resolved first.
 async fn seal(snapshot: &Snapshot, tickets: &[Entry]) -> Result<BTreeMap<Bytes, u64>, Error> {
     let leases = Vec::from_iter(BTreeSet::from_iter(tickets.iter().map(|ticket| ticket.lease.0)));
     let request = |keys| SealRequest { leases: leases.clone(), start_ts: snapshot.timestamp().0, keys };

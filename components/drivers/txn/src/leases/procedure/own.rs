@@ -1,5 +1,5 @@
-//! The stored procedures that grant, renew and revoke a lease (N1). Arguments and answers are numbers of 8 big-endian
-//! bytes.
+//! The stored procedures that grant, renew and revoke a lease at the leader of its records (N1). A call of one is a
+//! *command*. Each number in an argument or an answer has 8 big-endian bytes.
 
 use std::time::Duration;
 
@@ -14,17 +14,21 @@ use crate::leases::Leases;
 use crate::leases::revoke::MAX_KEYS_AT_ONCE;
 use crate::transaction::Transaction;
 
-/// Takes the id, the time to live in milliseconds, and then the bytes of an owner's name, if there is one (J15).
+/// Grants a lease. The argument is the id, the time to live in milliseconds, and then the name of the user who owns the
+/// lease, if there is one (J15).
 pub const GRANT: Procedure = Procedure { number: 1, passes_full_disk: false, run: grant };
-/// Takes the id, and gives the time to live in milliseconds.
+/// Renews a lease (a keep-alive). The argument is the id. The answer is the time to live in milliseconds.
 pub const RENEW: Procedure = Procedure { number: 2, passes_full_disk: true, run: renew::<false> };
-/// The same with a credit (X13).
+/// Like `RENEW`, but stores a minute of extra time, the *TTL slack*. The leader then answers the next keep-alives from
+/// memory (X13).
 pub const RENEW_ON_CREDIT: Procedure = Procedure { number: 5, passes_full_disk: true, run: renew::<true> };
-/// Takes the id, and gives 1 if the lease has lived.
+/// Revokes a lease whose keys fit one transaction. The argument is the id. The answer is 1 if the lease was alive, and
+/// otherwise 0.
 pub const REVOKE: Procedure = Procedure { number: 3, passes_full_disk: false, run: revoke };
 
 impl Procedure {
-    /// Whether a command is a renewal without credit, and names the one record that it reads and writes (J13).
+    /// Returns whether a command is a keep-alive without TTL slack, and declares exactly the one record that it reads
+    /// and writes. The authorizer can then check the command by that key (J13).
     pub fn is_plain_renewal(command: &CommandRequest) -> bool {
         let Ok([id]) = decode::<1>(&command.argument) else { return false };
         let record = Records::new(command.lease_prefix.clone()).countdown(LeaseId(id));

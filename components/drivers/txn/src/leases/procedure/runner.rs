@@ -1,5 +1,8 @@
-//! Runs stored procedures inside a group commit. Their client has no network, no clock and no timestamp oracle: the
-//! group serves its reads.
+//! Runs stored procedures at the region leader, inside a *group*: a batch of procedure calls (*commands*) that commit
+//! in one raft entry.
+//!
+//! A procedure is written against an ordinary transaction client. Here it gets a client with no network, no clock and
+//! no TSO. The group serves the procedure's reads, and takes its buffered writes.
 
 use std::future::{pending, ready};
 use std::sync::Arc;
@@ -25,7 +28,7 @@ use crate::leases::tickets::TICKET;
 use crate::oracle::Oracle;
 use crate::transaction::{Transaction, TxnOptions};
 
-/// The procedures of leases and some others, in the form that the layer takes.
+/// Returns the procedures of leases together with `others`, in the form in which `mvcc` calls them.
 pub fn procedures(others: &[Procedure]) -> Procedures {
     let known: Arc<[Procedure]> = [&[GRANT, RENEW, RENEW_ON_CREDIT, REVOKE, TICKET], others].concat().into();
     Box::new(move || {
@@ -42,7 +45,8 @@ pub fn procedures(others: &[Procedure]) -> Procedures {
     })
 }
 
-/// One region with all keys.
+/// The fake cluster behind a procedure's client. It has one region with all keys, and only collects the requests. Its
+/// timers and TSO requests never complete.
 #[derive(Default)]
 struct ClosedCluster {
     requests: Mutex<Vec<(Request, oneshot::Sender<Answer>)>>,
@@ -50,12 +54,13 @@ struct ClosedCluster {
 }
 
 impl ClosedCluster {
-    /// `None` if the procedure fails, or waits for anything but a read.
+    /// Polls a procedure to its end, and serves its requests with `reads`. Returns its answer, or `None` if the
+    /// procedure fails or waits for anything but a read.
     fn drive(self: &Arc<Self>, mut procedure: Answering<'_>, reads: Reads<'_>) -> Option<Bytes> {
         let waker = Waker::from(Arc::clone(self));
         loop {
             let polled = procedure.poll_unpin(&mut Context::from_waker(&waker));
-            // Also at the end, so that the next command finds none.
+            // Take the requests even if the procedure has ended, so that the next command finds none of them.
             let requests = std::mem::take(&mut *self.requests.lock());
             if let Poll::Ready(answer) = polled {
                 return answer.ok();

@@ -1,4 +1,8 @@
-//! Calls a stored procedure at the leader, with retries (N4).
+//! Sends a *command*, a call of a stored procedure, to the region leader, with retries (N4).
+//!
+//! Each try has a new start timestamp, which only names the try. A leader refuses a try whose start timestamp is at or
+//! below its *fence*. When an answer is lost, the caller sends `Retire`. That request raises the fence, so that the
+//! lost try cannot run later, and reports whether it has run (N5).
 
 use bytes::Bytes;
 use proto::txn::command_response::Outcome;
@@ -15,26 +19,29 @@ use crate::ranges::{message, only};
 use crate::resolver::LockResolver;
 use crate::transaction::{Transaction, TxnOptions};
 
-/// After so many obstacles a command becomes a transaction. Each try has a new timestamp, and could meet new locks for
-/// ever.
+/// After this number of obstacles, such as locks of other transactions, the caller runs a transaction instead. Each try
+/// has a new timestamp, and could meet new locks for ever.
 const MAX_OBSTACLES: usize = 4;
+/// The error when the timeout ends while the leader still refuses the start timestamps. Each new leader sets a new
+/// fence.
 const FENCED: RequestError = RequestError::ServerIsBusy { reason: "the region's leader changes again and again" };
 
 /// How a command has ended. Only `Done` has had an effect.
 pub enum Submitted {
     Done(Done),
-    /// It must run as a transaction.
+    /// The command cannot run at the leader, so the caller must run a transaction.
     Unfit,
-    /// It needs new tickets (X17).
+    /// The leader has refused the command's *tickets*: the entries that a leased put writes into its lease's key list
+    /// beforehand. A revoke may have removed them, so the caller must write new ones (X17).
     Sealed,
 }
 
 impl Leases {
-    /// Has the leader run a procedure. After `None` nothing has happened, and the caller must run a transaction: for
-    /// example, the keys lie in several regions.
+    /// Has the region leader run a procedure. `None` means that nothing has happened, and that the caller must run a
+    /// transaction: for example, the keys lie in several regions.
     ///
     /// # Errors
-    /// Those of a commit.
+    /// The errors of a commit.
     pub async fn submit(
         &self,
         procedure: Procedure,
@@ -45,7 +52,7 @@ impl Leases {
         Ok(if let Submitted::Done(done) = submitted { Some(done) } else { None })
     }
 
-    /// Each try has a new start timestamp, and the same tickets.
+    /// Like `submit`, with the tickets of a leased put. Each try has a new start timestamp, and the same tickets.
     pub(in crate::leases) async fn submit_with(
         &self,
         procedure: Procedure,
@@ -67,7 +74,7 @@ impl Leases {
         };
         let cluster = self.client().cluster();
         let mut retry = cluster.retry();
-        // Before the start timestamp, which may cost a round trip.
+        // Check for keys in several regions before taking a start timestamp, which may cost a round trip.
         if cluster.is_divided(&command).await? {
             return Ok(Submitted::Unfit);
         }
@@ -83,7 +90,8 @@ impl Leases {
             match cluster.try_command(&command, end, &retry).await? {
                 Tried::Unfit => break,
                 Tried::Failed(error) => {
-                    // A leader has answered the `Retire`, so it lives. On a slow disk, each short try would fail again.
+                    // The try has timed out, but a leader has answered the `Retire`, so it is alive and may only be
+                    // slow. Give the next try all the remaining time: on a slow disk, each short try would fail again.
                     is_slow |= matches!(error, RequestError::Undetermined { .. });
                     pause_after(error, &mut retry).await?;
                 }
@@ -108,7 +116,8 @@ impl Leases {
                 }
                 Tried::Answered(Outcome::RangeLocked(key)) => {
                     obstacles += 1;
-                    // First: the new turn may have to wait for an owner that waits for the old one.
+                    // Release the old range lock first. The new one may have to wait for a transaction that waits for
+                    // the old one, which would be a deadlock.
                     drop(turn.take());
                     let ranges = [footprint.to_ranges(), vec![only(&key)]].concat();
                     turn = Some(RangeLock::take(cluster, ranges, Mode::Shared).await?);
@@ -120,8 +129,9 @@ impl Leases {
         Ok(Submitted::Unfit)
     }
 
-    /// Makes a lost answer anew (N5). No other write of the command's keys has its timestamp, so the snapshot just
-    /// below gives the same answer.
+    /// Computes the lost answer of a command that has committed at `at` (N5). No other write of the command's keys has
+    /// that timestamp. So the procedure gives the same answer on the snapshot just below `at`. Its writes are
+    /// discarded.
     async fn replay(&self, procedure: Procedure, argument: Bytes, at: Timestamp) -> Result<Done, Error> {
         let txn = Transaction::new(self.client().cluster().clone(), TxnOptions::default(), Some(Timestamp(at.0 - 1)));
         let answer = (procedure.run)(self, &txn, argument).await.map_err(Error::undetermined)?;
