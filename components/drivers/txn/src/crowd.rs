@@ -1,8 +1,11 @@
-//! The transactions of one process that want the same key (T37). Only a few of them ask the store at a time. The
-//! requests of all others would stand before the winner's commit at the row's latch.
+//! *Key queues* (`Crowds` in the code): the transactions of one client that want the same key wait here, in the client,
+//! and only a few of them send requests to the store at a time (T37).
 //!
-//! A turn serves only progress, so any caller may go without one. A turn that is not used blocks a queue only for a
-//! second or two.
+//! For example, 1,000 tasks increment one counter. Only one of them can have the key. Without a queue, the retries of
+//! the other 999 would wait at the row's latch ahead of the winner's commit, and delay it.
+//!
+//! A caller that may go to the store holds a *queue slot* (`Turn`). Slots only help progress, and no guarantee depends
+//! on them, so any caller may go without one. A slot whose holder does nothing blocks a queue only for a second or two.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -17,25 +20,29 @@ use mvcc::Mvcc;
 use parking_lot::Mutex;
 use types::Instant;
 
-/// When no caller has got a turn for so long, the present turns stop counting.
+/// When no caller has got a slot for this time, the queue stops counting the present slots, and admits the next
+/// waiters.
 const STALL: Duration = Duration::from_secs(1);
-/// No wait lasts longer than so many timeouts, also if its queue moves. So an overload ends in errors.
+/// No wait lasts longer than this multiple of the caller's timeout, even if its queue moves. So an overload ends in
+/// errors.
 const MAX_TIMEOUTS: u32 = 12;
-/// The most time that a holder of locks keeps for a wait at the store, and for its next run.
+/// A transaction that holds locks leaves the queue this long before its deadline, or with half of its timeout left if
+/// that is less. The rest is for a wait at the store, which detects deadlocks, and for a retry.
 const DEADLOCK_RESERVE: Duration = Duration::from_secs(5);
 
 /// What a transaction waits for.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Wait {
+    /// The transaction's first pessimistic lock.
     FirstLock,
-    /// A pessimistic lock, while it holds others. The graph of waits (T16) does not see this queue.
+    /// A pessimistic lock, while the transaction holds others. The deadlock detector (T16) does not see this wait.
     FurtherLock,
-    /// Its next run, after a conflict at a key that it writes.
+    /// The transaction's retry, after a conflict at a key that it writes.
     NextRun,
 }
 
 impl Wait {
-    /// How many callers have a turn at a time.
+    /// Returns how many callers hold a slot at a time.
     fn turns(self) -> usize {
         match self {
             Self::FirstLock => 2,
@@ -45,54 +52,58 @@ impl Wait {
     }
 }
 
+/// Identifies a queue: the kind of wait, and the key.
 type Name = (Wait, Bytes);
 
 /// The queues of a client and its clones.
 #[derive(Default)]
 pub struct Crowds {
-    /// With the number of the last caller.
+    /// The queues, and the number that the last caller has got. Callers are numbered in the order of their arrival.
     queues: Mutex<(BTreeMap<Name, Queue>, u64)>,
-    /// The callers of [`Wait::NextRun`]. Each commit reads this, so it has no lock.
+    /// How many callers wait or hold a slot for [`Wait::NextRun`]. Each commit reads this number, so it is outside the
+    /// mutex.
     losers: AtomicUsize,
 }
 
 #[derive(Default)]
 struct Queue {
-    /// The callers whose turns count.
+    /// The numbers of the callers that hold a slot.
     turns: Vec<u64>,
-    /// In the order of their arrival.
+    /// The waiting callers by their numbers, and so in the order of their arrival.
     waiters: BTreeMap<u64, Waiter>,
-    /// When a caller has last got a turn.
+    /// When a caller last got a slot.
     called_at: Instant,
-    /// When a caller has last succeeded.
+    /// When a caller last succeeded.
     moved_at: Instant,
 }
 
 struct Waiter {
+    /// Wakes the waiter when it gets a slot.
     call: oneshot::Sender<()>,
-    /// When it looks at the queue again, if its future is polled.
+    /// When the waiter checks the queue again. If it is late for that, its future is not being polled.
     due: Instant,
 }
 
-/// A caller's turn, or its place in the queue. It ends when this is dropped.
+/// A caller's slot, or its position among the waiters. Dropping this value gives up either.
 pub struct Turn<'a> {
     crowds: &'a Crowds,
     host: &'a Host<Mvcc>,
     name: Name,
     number: u64,
-    /// The rest of the caller's time, from the beginning of its turn.
+    /// The time until the caller's deadline, measured when its wait ended.
     pub left: Duration,
-    /// No success of others moves the caller's deadline beyond this moment.
+    /// The latest deadline: successes of other callers extend the caller's deadline, but not beyond this moment.
     pub last_moment: Instant,
     pub has_waited: bool,
 }
 
 impl Crowds {
+    /// Returns whether any transaction of this client has queued for a retry after a conflict, and has not ended yet.
     pub fn has_losers(&self) -> bool {
         self.losers.load(Ordering::Relaxed) > 0
     }
 
-    /// Whether a transaction waits for its next run at this key.
+    /// Returns whether a transaction waits for its retry at this key.
     pub fn has_waiting_loser(&self, key: &Bytes) -> bool {
         self.queues.lock().0.get(&(Wait::NextRun, key.clone())).is_some_and(|queue| !queue.waiters.is_empty())
     }
@@ -104,7 +115,8 @@ impl Crowds {
 }
 
 impl Queue {
-    /// Gives the free turns to the first waiters. A waiter that is not polled is passed, and joins again when it is.
+    /// Gives the free slots to the first waiters. A waiter whose future is not being polled is removed, and queues
+    /// again at its next poll.
     fn call(&mut self, wait: Wait, now: Instant) {
         while self.turns.len() < wait.turns()
             && let Some((number, waiter)) = self.waiters.pop_first()
@@ -119,8 +131,8 @@ impl Queue {
 }
 
 impl<'a> Turn<'a> {
-    /// Waits for a turn, or until the deadline. Each success of an earlier caller gives a new timeout, as long as
-    /// `is_awaited` says yes.
+    /// Waits for a slot, or until the deadline is near; the caller then goes on without a slot. Each success of another
+    /// caller in this queue restarts `timeout`, as long as `is_awaited` says that someone still waits for the result.
     pub async fn take(
         crowds: &'a Crowds,
         host: &'a Host<Mvcc>,
@@ -169,14 +181,15 @@ impl<'a> Turn<'a> {
             note_obstacle(&turn.name.1, false);
             may_go = match during(Phase::Lock, pin!(host.before(due, called))).await {
                 Some(call) => call.is_ok(),
-                // The timers of a closed store end at once.
+                // The timer has fired early, which means that the store is closed. Stop waiting, or this loop would
+                // spin.
                 None => host.now() < due,
             };
         }
         turn
     }
 
-    /// Ends the turn of a caller that has got what it wanted.
+    /// Releases the slot of a caller that has succeeded, which restarts the timeouts of the waiters.
     pub fn succeed(self) {
         if let Some(queue) = self.crowds.queues.lock().0.get_mut(&self.name) {
             queue.moved_at = self.host.now();

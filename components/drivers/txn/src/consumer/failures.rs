@@ -1,4 +1,6 @@
-//! The keys whose takes have failed. Looks pass them for a while, so that they stop no other key (T36).
+//! Remembers the keys of a job queue whose jobs have failed, with a backoff for each key (T36). A *look*, the scan with
+//! which a consumer finds its next key, skips these keys for a while. Otherwise one bad job at the head of the queue
+//! would block all others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -6,18 +8,18 @@ use std::time::Duration;
 use bytes::Bytes;
 use types::Instant;
 
-/// The pause of a key doubles with each failure.
+/// The backoff after a key's first failure. It doubles with each further failure, up to `LONGEST_PAUSE`.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
-/// A key is forgotten so long after its pause: another consumer may have taken it.
+/// A key is forgotten this long after the end of its backoff, because another consumer may have taken it.
 const MEMORY: Duration = Duration::from_secs(600);
-/// The most keys that are passed.
+/// The most failed keys that are remembered. Further ones get no backoff.
 const MAX_KEYS: usize = 16 << 10;
 
 #[derive(Default)]
 pub struct Failures {
     pauses: BTreeMap<Bytes, Pause>,
-    /// Whether a take has failed since the last look.
+    /// Whether a job has failed since the last look.
     is_fresh: bool,
 }
 
@@ -40,13 +42,14 @@ impl Failures {
         self.pauses.remove(key);
     }
 
-    /// The keys whose pause lasts.
+    /// Returns the keys whose backoff has not ended.
     pub fn paused(&mut self, now: Instant) -> BTreeSet<Bytes> {
         self.pauses.retain(|_, pause| now < pause.end + MEMORY);
         self.pauses.iter().filter(|(_, pause)| now < pause.end).map(|(key, _)| key.clone()).collect()
     }
 
-    /// All keys, for the first look after a failure. Pauses alone would not do: a worker may be slower than they are.
+    /// Returns all remembered keys if this is the first look after a failure, so that the look can try the other keys
+    /// first. The backoffs alone are not enough: a slow worker may come back only after they have ended.
     pub fn all_if_fresh(&mut self) -> Option<BTreeSet<Bytes>> {
         std::mem::take(&mut self.is_fresh).then(|| self.pauses.keys().cloned().collect())
     }

@@ -1,6 +1,11 @@
-//! When a consumer looks for a key (T36).
+//! Decides when the consumer of a job queue scans its key range (T36).
 //!
-//! Invariant: while there is a watch, each key of the range is in `due`, or its put is still to come from the watch.
+//! A *look* is a new transaction that scans the range, skips the locked keys, and locks the first free one. After a
+//! look that finds nothing, the consumer watches the range. It looks again only when a key is *due*: the watch has
+//! shown its put, or the key was locked a second ago, and may be free now.
+//!
+//! Invariant: while there is a watch, each key of the range is in `due`, or the watch will still deliver its put. So no
+//! key is forgotten.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -18,26 +23,30 @@ use crate::error::Error;
 use crate::transaction::{Cursor, MAX_SKIPPED, Plan, Transaction, TxnOptions};
 use crate::watch::{ByteWatch, Start, WatchError, WatchOptions};
 
-/// No watch shows the end of a lock. So a key that was locked, and has not been deleted since, gets a look after this
-/// time.
+/// The time after which a key that was locked gets another look, unless it has been deleted. A timer is needed because
+/// no watch shows a rollback or the expiry of a lock.
 const LOCKED_PAUSE: Duration = Duration::from_secs(1);
-/// A consumer that has lost a new key to another consumer leaves the next keys to that consumer for this time.
+/// A consumer that has lost a new key to another consumer waits for this time before it looks for the next new keys. So
+/// of several idle processes, usually only one looks.
 const HEAD_START: Duration = Duration::from_millis(100);
-/// The pause after an error that may pass.
+/// The pause after an error that a retry may mend.
 const ERROR_PAUSE: Duration = Duration::from_millis(200);
-/// With so many keys in the range, looks find a key without a watch.
+/// The most keys that are tracked in `due`. With more keys in the range, the consumer drops its watch, and looks until
+/// it finds nothing.
 const MAX_DUE: usize = MAX_SKIPPED;
 
 /// A transaction, and the pair that it has locked.
 pub type Found = (Transaction, (Bytes, Bytes));
 
-/// A look that has found no free key.
+/// The result of a look that has found no free key.
 pub struct Empty {
+    /// The start timestamp of the look.
     at: Timestamp,
+    /// The keys that the look has skipped, because they were locked or their jobs have failed lately.
     skipped: Vec<Bytes>,
 }
 
-/// The range of a consumer.
+/// The key range of a consumer, and what all of its workers share to run looks.
 pub struct Source {
     pub client: Client,
     cluster: ClusterId,
@@ -46,10 +55,12 @@ pub struct Source {
     pub failures: Mutex<Failures>,
 }
 
+/// Waits for a reason to look.
 #[derive(Default)]
 pub struct Lookout {
     /// `None` until a look has found nothing.
     watched: Option<Watched>,
+    /// Whether another consumer was quicker at a new key, and this one has found no key since.
     has_lost_a_race: bool,
 }
 
@@ -58,10 +69,11 @@ struct Watched {
     due: BTreeMap<Bytes, Due>,
 }
 
-/// When a key gets a look.
+/// When a key needs a look.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Due {
     at: Instant,
+    /// True if the reason is a put. False if the key was skipped or locked by an earlier look.
     is_new: bool,
 }
 
@@ -74,7 +86,7 @@ impl Source {
         self.looks.load(Ordering::Relaxed)
     }
 
-    /// Locks the first free key in a new transaction. After a failed take, the keys that have never failed go first.
+    /// Locks the first free key in a new transaction. After a failed job, the keys that have never failed go first.
     pub fn look(&self) -> BoxFuture<'_, Result<ControlFlow<Found, Empty>, Error>> {
         Box::pin(async move {
             let failed = self.failures.lock().all_if_fresh();
@@ -88,6 +100,7 @@ impl Source {
         })
     }
 
+    /// Runs one look that skips the keys of `avoided`.
     async fn look_past(&self, avoided: BTreeSet<Bytes>) -> Result<ControlFlow<Found, Empty>, Error> {
         self.looks.fetch_add(1, Ordering::Relaxed);
         let txn = Transaction::new(self.client.cluster().clone(), TxnOptions::default(), None);
@@ -95,11 +108,13 @@ impl Source {
         cursor.avoided = avoided;
         Ok(match cursor.next().await? {
             Some(pair) => ControlFlow::Break((txn, pair)),
-            // The scan has read at the start timestamp, so each commit that it has missed lies above (T9).
+            // The scan has read at the start timestamp. So each commit that it has missed lies above that timestamp
+            // (T9), and a watch from there shows it.
             None => ControlFlow::Continue(Empty { at: txn.start().await?, skipped: cursor.skipped }),
         })
     }
 
+    /// Returns the time of the next look for a key that is locked now.
     fn locked_now(&self) -> Due {
         Due { at: self.client.host().now() + LOCKED_PAUSE, is_new: false }
     }
@@ -125,7 +140,7 @@ impl Lookout {
         })
     }
 
-    /// Waits for a reason to look, and looks.
+    /// Waits until a key is due, and runs one look. Without a watch, looks at once.
     async fn round(&mut self, source: &Source) -> Result<Option<Found>, WatchError> {
         let delay = if self.has_lost_a_race { HEAD_START } else { Duration::ZERO };
         let is_race = match &mut self.watched {
@@ -143,7 +158,8 @@ impl Lookout {
             }
             ControlFlow::Continue(empty) => {
                 self.has_lost_a_race |= is_race;
-                // A new watch: the old one may lie far behind, because it was not read while all workers had work.
+                // Start a new watch. The old one may lie far behind, because nobody read it while all workers were
+                // busy.
                 self.watched = None;
                 self.watched = Watched::after(source, empty).await?;
                 Ok(None)
@@ -153,7 +169,8 @@ impl Lookout {
 }
 
 impl Watched {
-    /// `None`, after a pause, if too many keys are locked to keep them in mind.
+    /// Starts a watch at the timestamp of an empty look. If that look has skipped too many keys to track, pauses and
+    /// returns `None` instead.
     async fn after(source: &Source, Empty { at, skipped }: Empty) -> Result<Option<Self>, WatchError> {
         let Source { client, cluster, range, .. } = source;
         if skipped.len() >= MAX_DUE {
@@ -165,7 +182,8 @@ impl Watched {
         Ok(Some(Self { watch, due: skipped.into_iter().map(|key| (key, due)).collect() }))
     }
 
-    /// Reads the watch until a key is due. Says whether that key is new. A new key is due after `delay`.
+    /// Reads the watch until a key is due. A newly put key is due after `delay`. Returns whether the due key is such a
+    /// new one.
     async fn await_due(&mut self, source: &Source, delay: Duration) -> Result<bool, WatchError> {
         let host = source.client.host();
         loop {

@@ -1,4 +1,13 @@
-//! Workers that wait for the keys of a range, and take them one by one (T36).
+//! A job queue over a key range: workers wait for the keys of the range, and take them one by one (T36).
+//!
+//! For example, a producer puts `jobs/17`, and sixteen workers in three processes wait in `take`. One of them locks the
+//! key, runs its closure, and deletes the key in the same transaction. Without this code, idle workers would have to
+//! poll the range, and each new job would wake all of them.
+//!
+//! A *look* is a new transaction that scans the range, skips the locked keys, and locks the first free one, like SQL's
+//! `SELECT … FOR UPDATE SKIP LOCKED`. In each process, one task at a time looks for the waiting workers. `lookout`
+//! decides when to look, with the help of a watch. `failures` remembers the keys whose jobs have failed, so that a bad
+//! job does not block the later ones.
 
 mod failures;
 mod lookout;
@@ -20,7 +29,8 @@ use crate::pending::Pending;
 use crate::transaction::Transaction;
 use crate::typed::{Codec, IntoRange, TypedRange};
 
-/// A key that was found for a caller waits so long for that caller's next poll.
+/// How long a key that was found for a caller stays locked until that caller polls its future. After this time the key
+/// is released.
 const PICKUP: Duration = Duration::from_millis(500);
 
 /// Hands the keys of a range to workers: the receiving end of a queue. Consumers of one range may run at all members.
@@ -33,11 +43,12 @@ pub struct Consumer<K = Bytes, V = Bytes> {
 
 struct Shared {
     source: Source,
-    /// The task of one caller looks for a key, and the other tasks wait for this mutex.
+    /// Each waiting caller has a task. The task that holds this mutex looks for a key, and the others wait.
     lookout: Mutex<Lookout>,
 }
 
-/// A key in the hands of a worker. It counts as failed unless its take succeeds, so also after a panic or a timeout.
+/// A key that a worker is processing. Unless `has_failed` is cleared, the drop notes a failure of the key. So a panic
+/// or a timeout counts as a failure too.
 struct Attempt<'a> {
     source: &'a Source,
     key: Bytes,
@@ -53,8 +64,11 @@ impl Drop for Attempt<'_> {
 }
 
 impl Shared {
-    /// Waits until a look finds a key. `None` if the caller has come too late for that key. A task waits, and takes the
-    /// key back, so that a caller that is not polled holds neither the lookout nor a key (T38).
+    /// Waits until a look finds a key. Returns `None` if the caller has polled too late, and the key was released
+    /// again.
+    ///
+    /// A spawned task does the waiting, and releases a key that the caller does not pick up. So a caller whose future
+    /// is not polled holds neither the mutex `lookout` nor a key (T38).
     async fn wait(self: &Arc<Self>) -> Result<Option<Found>, Error> {
         let (_waiting, mut left) = oneshot::channel::<()>();
         let (tell, told) = oneshot::channel();
@@ -73,7 +87,7 @@ impl Shared {
 }
 
 impl Client {
-    /// A consumer of a range of the cluster with this id. Sends nothing.
+    /// Returns a consumer of a range. `cluster` is the id of the client's cluster. Sends no request.
     pub fn consumer<R: IntoRange>(&self, cluster: ClusterId, range: R) -> Consumer<R::Key, R::Value> {
         let TypedRange { range, codec } = range.into_range();
         let source = Source::new(self.clone(), cluster, range);
@@ -94,9 +108,9 @@ impl<K, V> Consumer<K, V> {
     /// [`Error::Undetermined`]. So reserve the key, and revoke the lease in these two cases: the key then comes back.
     ///
     /// # Errors
-    /// Those of `transact`, and [`Error::Undecodable`]. The key then stays in the range. This consumer passes it for
-    /// half a second, and after each further failure twice as long, up to a minute. So later keys go first. A panic of
-    /// `body`, and a future that is dropped during it, count as failures too.
+    /// The errors of `transact`, and [`Error::Undecodable`]. The key then stays in the range. This consumer skips it
+    /// for half a second, and after each further failure twice as long, up to a minute. So later keys go first. A panic
+    /// of `body`, and a future that is dropped during `body`, count as failures too.
     pub fn take<T, F, B>(&self, body: B) -> Pending<impl Future<Output = Result<T, Error>> + use<K, V, T, F, B>>
     where
         B: FnMut(Transaction, K, V) -> F,
@@ -105,10 +119,10 @@ impl<K, V> Consumer<K, V> {
         self.take_with(body)
     }
 
-    /// [`take`](Self::take) with errors of the program's own type.
+    /// Like [`take`](Self::take), with errors of the program's own type.
     ///
     /// # Errors
-    /// The same.
+    /// The errors of `take`, and those of `body`.
     pub fn take_with<T, E, F, B>(
         &self,
         mut body: B,
@@ -122,7 +136,8 @@ impl<K, V> Consumer<K, V> {
         Pending(Box::pin(async move {
             loop {
                 let look = || async { shared.source.look().await.ok().and_then(ControlFlow::break_value) };
-                // A caller that is always polled late would miss each key of the task.
+                // If the caller came too late for the task's key, it looks by itself. Otherwise a caller that is always
+                // polled late would never get a key.
                 let mut found = match shared.wait().await? {
                     None => look().await,
                     found => found,
@@ -145,14 +160,15 @@ impl<K, V> Consumer<K, V> {
                         ControlFlow::Continue(conflict) => retry.pause_or(conflict).await?,
                     }
                     attempt.has_failed = false;
-                    // Beside the lookout: a rollback shows in no watch.
+                    // After a conflict, look again at once, without the lookout. The rollback has freed the key, but no
+                    // watch shows a rollback.
                     found = look().await;
                 }
             }
         }))
     }
 
-    /// How many transactions this consumer and its clones have begun, also those that have found no key.
+    /// Returns how many transactions this consumer and its clones have begun, including those that have found no key.
     pub fn runs(&self) -> u64 {
         self.shared.source.looks()
     }

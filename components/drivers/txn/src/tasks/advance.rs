@@ -1,4 +1,9 @@
-//! Starts a resolve-locks pass when the GC safe point has become old (T19).
+//! Advances the cluster's GC safe point when it has become old (T19). Only the store that leads the first region does
+//! that.
+//!
+//! The work is a *resolve-locks pass* (`walk` in the code): it resolves all locks in the cluster that are older than
+//! `gc.life-time`, and then moves the GC safe point up to that timestamp. A *barrier*, a service GC safe point, can
+//! keep the safe point lower.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,7 +19,8 @@ use crate::cluster::ClusterSession;
 use crate::error::Error;
 use crate::resolve_locks::resolve_locks;
 
-/// The pauses of a resolve-locks pass over 100,000 regions add up to a sixth of a life time.
+/// The pause between two steps of a pass is `gc.life-time` divided by this number. The pauses of a pass over 100,000
+/// regions then add up to a sixth of `gc.life-time`.
 const PAUSES_PER_LIFE: u32 = 10_000;
 
 pub async fn run(cluster: ClusterSession, config: GcConfig, reports: Arc<Reports>) {
@@ -22,7 +28,8 @@ pub async fn run(cluster: ClusterSession, config: GcConfig, reports: Arc<Reports
     loop {
         host.sleep(config.look_period()).await;
         let leads = host.led(&[], 1).first().is_some_and(|led| led.region.range.start.is_empty());
-        // The safe point's age is the timer. A timer in the leader would begin again with each election.
+        // The age of the safe point decides whether a pass is due. A timer at the leader would restart with each
+        // election, and might never fire.
         let result = if leads { look(&cluster, &config, &reports).await } else { Ok(None) };
         if !leads || result.is_err() {
             reports.is_held_back.store(false, Ordering::Relaxed);
@@ -32,13 +39,14 @@ pub async fn run(cluster: ClusterSession, config: GcConfig, reports: Arc<Reports
     }
 }
 
-/// One pass without pauses, for which a person waits.
+/// Runs one pass at once and without pauses, because a person waits for it.
 pub async fn now(cluster: &ClusterSession, config: &GcConfig) -> Result<(), Error> {
     let target = cluster.timestamp().await?.minus(config.lives(1));
     resolve_locks(cluster, target, Duration::ZERO).await.map(drop)
 }
 
-/// Resolves the old locks if a pass is due. Says what holds the safe point back, if it is far behind.
+/// Runs a pass if the GC safe point is at least twice `gc.life-time` old. If the safe point is still far behind
+/// afterwards, returns a sentence that says why.
 async fn look(cluster: &ClusterSession, config: &GcConfig, reports: &Reports) -> Result<Option<String>, Error> {
     if planted!("walk-never-due") {
         return Ok(None);

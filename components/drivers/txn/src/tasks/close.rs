@@ -1,4 +1,7 @@
-//! Has a leader close its region for a follower (V10).
+//! Asks a region's leader to *close* a timestamp, so that a follower can serve reads at it (V10).
+//!
+//! The follower sends the leader a read of the whole region at that timestamp. Like any read, it raises the leader's
+//! `max_ts` and waits for running writes. So no later one-phase or async commit gets a timestamp at or below it.
 
 use std::time::Duration;
 
@@ -10,25 +13,25 @@ use types::{RegionDescriptor, Timestamp, planted};
 
 use crate::cluster::ClusterSession;
 
-/// The reads that wait for the answer give up after this time too.
+/// The timeout of the request. The follower reads that wait for the answer give up after this time too.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The timestamp at which the leader's data are closed; `None` after a failure, or if the region has another range by
-/// now.
+/// Tries to close `wanted`, and returns the timestamp that is closed. Returns `None` after a failure, or if the region
+/// has another range by now.
 pub async fn close(cluster: &ClusterSession, region: &RegionDescriptor, wanted: Timestamp) -> Option<Timestamp> {
     let deadline = cluster.host().now() + TIMEOUT;
-    // A stale read lies far below the oracle's last answer. So one question serves all stale reads of that stretch of
-    // time.
+    // Close at least the last timestamp that this store has from the TSO. Stale reads lie far below it, so one request
+    // to the leader serves all stale reads up to that timestamp.
     let last = cluster.oracle().last().unwrap_or_default();
     let at = wanted.max(last);
     let given = async { if at == last { Ok(last) } else { cluster.oracle().timestamp(deadline).await } };
-    // A scan of the whole region without a pair. A leader of any release serves it.
+    // A scan of the whole region with the limit 0 returns no pair, and a leader of any release serves it.
     let build = |_: &RegionDescriptor| Some(ScanRequest { version: at.get(), limit: 0, ..Default::default() }.into());
     let target = Target::at(region.range.start.clone(), deadline).in_background(true);
     let (given, scanned) = join(given, cluster.host().call(target, &build)).await;
     let (led, Some(Answer::Scan(scan))) = scanned.ok()? else { return None };
     let is_closed = led.id == region.id && led.epoch.version == region.epoch.version && scan.error.is_none();
-    // A two-phase commit may still take any timestamp that the oracle has not reached.
+    // Nothing above the TSO's answer is closed: a two-phase commit may still get such a commit timestamp from the TSO.
     let closed = at.min(given.ok()?);
     planted!("statement-ahead-of-oracle", closed = at);
     is_closed.then_some(closed)

@@ -1,4 +1,9 @@
-//! Deletes the old versions of the regions that the store leads (T20).
+//! Deletes the old MVCC versions in the regions that the store leads (T20). A *GC pass* reads one region, and deletes
+//! what the GC safe point allows. The ledger (`ledger.rs`) says which regions need a pass.
+//!
+//! The keys of the etcd port keep their versions back to the *history point*, which follows etcd's compaction, and may
+//! lie below the GC safe point. The versions that only this point keeps are the *history*. This task also bounds their
+//! size.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,16 +21,17 @@ use super::status::{Reports, Task};
 use crate::cluster::{ClusterSession, UndeterminedFlag};
 use crate::error::Error;
 
-/// The regions are listed in pages, with a pause between them.
+/// The store's regions are listed in pages of this size, with `PAGE_PAUSE` between two pages.
 const PAGE_REGIONS: usize = 1024;
 const PAGE_PAUSE: Duration = Duration::from_millis(1);
 /// How fast a GC pass reads, in bytes per second, while it expects or finds much garbage.
 const FAST_RATE: f64 = (64 << 20) as f64;
-/// Otherwise it reads at this rate, or faster if the life time is shorter than the default.
+/// How fast any other GC pass reads, in bytes per second. The rate rises in proportion if `gc.life-time` is shorter
+/// than its default.
 const SLOW_RATE: f64 = (4 << 20) as f64;
-/// Garbage is much when a GC pass deletes a key for so many bytes that it reads.
+/// A GC pass has found much garbage if it deletes more than one key for this number of bytes that it reads.
 const BYTES_PER_DELETE: u64 = 4 << 10;
-/// A nearly full disk keeps a history only if it has room for so many times the bound.
+/// On a nearly full disk, the history is kept only if the free space is at least this multiple of `etcd.history-bytes`.
 const HISTORY_SHARE: u64 = 8;
 
 pub async fn run(cluster: ClusterSession, mvcc: Mvcc, config: GcConfig, reports: Arc<Reports>) {
@@ -59,7 +65,9 @@ pub async fn run(cluster: ClusterSession, mvcc: Mvcc, config: GcConfig, reports:
     }
 }
 
-/// Above the bound, half of it stays, so that cuts are rare (E15). The next round repeats a cut that has failed.
+/// Advances the history point if the history is larger than `max_bytes`, or if the disk is nearly full (E15). In the
+/// first case half of `max_bytes` stays, so that such cuts are rare. If the request fails, the task's next round
+/// repeats it.
 async fn bound_history(
     cluster: &ClusterSession,
     mvcc: &Mvcc,
@@ -70,7 +78,8 @@ async fn bound_history(
     let bytes = history.bytes();
     mvcc.metrics().history_bytes.set(bytes as i64);
     let points = mvcc.safe_points();
-    // Also at a store that leads nothing, and so knows no size.
+    // The check of the disk does not depend on the history's size. So it also works at a store that leads no region,
+    // and knows no size.
     let lacks_space = cluster.host().scarce_bytes().is_some_and(|free| free / HISTORY_SHARE < max_bytes);
     let (point, reason) = if lacks_space {
         (Some(points.gc), "the disk is nearly full")
@@ -86,6 +95,7 @@ async fn bound_history(
     }
 }
 
+/// Returns all regions that the store leads.
 async fn led(cluster: &ClusterSession) -> Vec<Led> {
     let mut regions: Vec<Led> = Vec::new();
     loop {
@@ -100,12 +110,13 @@ async fn led(cluster: &ClusterSession) -> Vec<Led> {
     }
 }
 
-/// Runs GC on a range of stored keys at full speed, by the newest safe point that each leader knows.
+/// Runs GC on a range of stored keys at full speed, up to the newest safe point that each leader knows.
 pub async fn gc_now(cluster: &ClusterSession, range: &KeyRange) -> Result<(), Error> {
     gc(cluster, range, Timestamp::ZERO, FAST_RATE, &mut 0).await.map(drop)
 }
 
-/// The same, but repeats the pass for some time while a leader knows only an older safe point.
+/// Like `gc_now`, but repeats the pass while a leader knows only a safe point below `safe_point`. After the timeout
+/// `patience`, the safe point that the leader knows is enough.
 pub async fn gc_at(
     cluster: &ClusterSession,
     range: &KeyRange,
@@ -123,8 +134,8 @@ pub async fn gc_at(
     gc_now(cluster, range).await
 }
 
-/// Runs GC on a range of stored keys, also across a split or a change of leader. Gives the history that stays, or
-/// `None` if a leader knows only an older safe point.
+/// Runs GC on a range of stored keys, even across a split or a change of leader. Returns the size of the history that
+/// stays, or `None` if a leader knows only a safe point below `safe_point`.
 async fn gc(
     cluster: &ClusterSession,
     range: &KeyRange,

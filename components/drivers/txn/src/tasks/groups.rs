@@ -1,5 +1,6 @@
-//! Group commit: the store queues commands (calls of stored procedures) by region, and sends each queue as a batch. The
-//! batches that leave together are a *wave* (N2).
+//! Group commit of *commands*, the calls of stored procedures (N2). The store queues the commands by region, and runs
+//! the head of each queue as one *group*, with one raft entry. Each queue has at most one running group. The groups of
+//! different regions that start together are a *wave*, and share a TSO request and an fsync.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -16,19 +17,22 @@ use types::{Instant, RegionId, RequestError, RequestHeader, StoreId};
 use crate::cluster::ClusterSession;
 use crate::overtake::Overtake;
 
-/// A group ends with the command that reaches so many bytes.
+/// A group takes no further command once it has this number of bytes.
 const GROUP_BYTES: usize = 1 << 20;
-/// A range counts as so many bytes: its command may read a thousand pairs, while the group holds its latches.
+/// The bytes that each key range of a command adds to the size of its group. The command may read a thousand pairs of
+/// the range, while the group holds its latches.
 const RANGE_BYTES: usize = 4 << 10;
 /// The most commands that wait in one queue.
 const MAX_QUEUED: usize = 16 << 10;
-/// The next wave waits so long for a slow group of another region.
+/// The next wave starts when the last one has ended, or after this timeout. So one slow region does not delay the
+/// others for long.
 const WAVE_PATIENCE: Duration = Duration::from_millis(5);
-/// The longest wait for a command.
+/// The longest timeout of a command, and the timeout of a command that names none.
 const LONGEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A region, and whether the queue is that of its renewals on credit. Most of those write nothing, so they must not
-/// wait for a slow disk behind other commands (X13).
+/// Identifies a queue: the region, and whether the queue is for lease keep-alives that the leader may answer from
+/// memory (X13). Those have a queue of their own. Most of them write nothing, so they must not wait behind other
+/// commands for a slow disk.
 type QueueId = (RegionId, bool);
 
 fn queue_of(queued: &QueuedCommand) -> QueueId {
@@ -48,24 +52,27 @@ pub(super) struct Groups {
 #[derive(Default)]
 struct State {
     queues: BTreeMap<QueueId, Queue>,
-    /// Whether a task starts the waves.
+    /// Whether the task `drive`, which starts the waves, is running.
     is_driven: bool,
 }
 
 #[derive(Default)]
 struct Queue {
     commands: VecDeque<Waiting>,
+    /// Whether a group of this queue is running.
     has_group: bool,
 }
 
 impl Queue {
-    /// The first commands that know the same of their region.
+    /// Takes the next group, unless one is running. A group has only commands whose headers agree on the region's
+    /// version, the peer and the term, because it is sent with one header.
     fn take_group(&mut self) -> Option<(RequestHeader, Vec<Waiting>)> {
         if self.has_group {
             return None;
         }
         let header = self.commands.front()?.0.header;
-        // No store checks `conf_ver`, so two callers may differ in it for ever.
+        // `conf_ver` is not compared. No store checks it, so two callers may differ in it for ever, and their commands
+        // should still share a group.
         let checked = |header: &RequestHeader| (header.epoch.version, header.peer_id, header.term);
         let mut bytes = 0;
         let mut count = 0;
@@ -101,7 +108,7 @@ impl Groups {
         }
     }
 
-    /// Changes a queue, and starts the task of the waves if the queue needs it.
+    /// Changes a queue, and starts or wakes the task `drive` if the queue then has a group to run.
     fn change(self: &Arc<Self>, id: QueueId, change: impl FnOnce(&mut Queue)) {
         let mut state = self.state.lock();
         let queue = state.queues.entry(id).or_default();
@@ -121,7 +128,8 @@ impl Groups {
         }
     }
 
-    /// The groups of a wave leave together, so they share a question to the oracle, and an fsync.
+    /// Starts one wave after the other, until no queue has a group to run. The groups of a wave start together, so that
+    /// they share a TSO request and an fsync.
     async fn drive(self: Arc<Self>) {
         let host = self.cluster.host();
         loop {
@@ -156,7 +164,8 @@ impl Groups {
         }
     }
 
-    /// Runs one group. Its error is that of each command: the group writes one batch, or nothing.
+    /// Runs one group, and answers its commands. If the group fails, each command gets that error, because a group
+    /// writes one batch or nothing.
     async fn serve(&self, header: RequestHeader, commands: Vec<Waiting>) {
         let now = self.cluster.host().now();
         let (commands, late): (Vec<_>, Vec<_>) = commands.into_iter().partition(|(_, deadline)| now < *deadline);

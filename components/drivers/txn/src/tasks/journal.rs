@@ -1,7 +1,11 @@
-//! Serves the requests of watches to this store, and tends its journal (W5, W9 to W11).
+//! Serves the requests that watches send to this store, and maintains the store's *journal* (W5, W9 to W11). The
+//! journal is an index, in memory, of the new versions and the locks in the watched ranges.
 //!
-//! The steps are in `mvcc`, and run on the read workers. These tasks only wait: for the oracle, for locks, and for
-//! news.
+//! A watch sends two requests. `News` subscribes to a range, or waits until the range may have a new version. `Poll`
+//! returns the changes of a range, with a resolved ts.
+//!
+//! The logic is in `mvcc`, and runs on the read workers. The tasks here only do the waiting: for the TSO, for locks,
+//! and for new versions.
 
 use std::time::Duration;
 
@@ -13,19 +17,19 @@ use types::{Instant, KeyRange, RequestError, Timestamp, planted};
 
 use crate::cluster::ClusterSession;
 
-/// The longest wait of `News`.
+/// The longest time for which a request waits for a new version, or for its subscription to begin.
 const MAX_NEWS_WAIT: Duration = Duration::from_secs(1);
-/// The longest wait of `Poll` for its wanted timestamp. Without a wait, a held resolved timestamp would make the reader
-/// spin.
+/// The longest time for which `Poll` waits until the resolved ts can reach the timestamp that it wants. Without this
+/// wait, a watch would poll in a tight loop while a lock holds the resolved ts back.
 const MAX_HELD_WAIT: Duration = Duration::from_millis(25);
-/// The longest wait for the oracle.
+/// The timeout of a request to the TSO.
 const ORACLE_TIMEOUT: Duration = Duration::from_secs(3);
-/// How often unused subscriptions and old versions are ended.
+/// How often the journal drops its unused subscriptions and its old versions.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 
 const STOPPED: RequestError = RequestError::ServerIsBusy { reason: "the store is stopping" };
 
-/// The journal of a store, with the way to the oracle.
+/// The journal of a store, which `mvcc` holds, and the session through which its tasks reach the TSO.
 #[derive(Clone)]
 pub(super) struct JournalTasks {
     pub(super) cluster: ClusterSession,
@@ -35,7 +39,7 @@ pub(super) struct JournalTasks {
 }
 
 impl JournalTasks {
-    /// Serves a request that is for the store.
+    /// Serves a `News` or `Poll` request. These requests address the whole store, and not one region.
     pub(super) async fn serve(&self, request: Request, room: Room) -> Result<Answer, RequestError> {
         let host = self.cluster.host();
         let visit = Visit { now: host.now(), seed: host.executor().seed() };
@@ -57,7 +61,8 @@ impl JournalTasks {
         }
     }
 
-    /// A timestamp above `after` at which the rows may have a version; zero after the wait.
+    /// Waits until the rows may have a version above `after`, and returns the timestamp of that version. Returns zero
+    /// if none has come within the wait.
     async fn await_news(
         &self,
         rows: KeyRange,
@@ -70,7 +75,8 @@ impl JournalTasks {
         let news = self.mvcc.news(rows, after, visit).await.map_err(|_| STOPPED)?;
         let news = host.before(deadline, news).await.and_then(Result::ok);
         if news.is_none() {
-            // Also after the subscription has had to make room: a quick answer would make its reader spin.
+            // Wait until the deadline even if the journal has dropped this waiter to make room. After a quick empty
+            // answer, the watch would ask again in a tight loop.
             host.executor().sleep_until(deadline).await;
         }
         Ok(news.unwrap_or_default())
@@ -118,7 +124,8 @@ impl JournalTasks {
         }
     }
 
-    /// An answer of the oracle (W1). It is at or above `wanted`, unless that lies ahead of the oracle.
+    /// Returns the timestamp up to which a poll may resolve the range. It must come from the TSO, or a later commit
+    /// could get a lower one (W1). The result is at or above `wanted`, unless `wanted` lies ahead of the TSO.
     async fn closing_timestamp(&self, wanted: Timestamp) -> Result<Timestamp, RequestError> {
         let oracle = self.cluster.oracle();
         if let Some(last) = oracle.last().filter(|last| wanted != Timestamp::ZERO && wanted <= *last) {
@@ -136,7 +143,8 @@ impl JournalTasks {
         self.cluster.host().now() + ORACLE_TIMEOUT
     }
 
-    /// Tends the journal until the store stops. A store has one such task.
+    /// Maintains the journal until the store stops: begins the journal for new ranges, and drops what has expired. A
+    /// store has one such task.
     pub(super) async fn tend(self) {
         let host = self.cluster.host();
         let mut expires = host.now() + EXPIRY_INTERVAL;

@@ -1,7 +1,10 @@
-//! Knows which of a store's regions may have garbage, from the numbers of written keys and from their sizes (T20).
+//! Decides which of a store's regions need a *GC pass*, a scan that deletes old MVCC versions (T20). The *ledger* has
+//! an *account* for each region, which estimates the garbage from the number of written keys and from the region's
+//! size.
 //!
 //! A write is *ripe* when the GC safe point has passed it. Only then can a GC pass delete the version that the write
-//! has replaced.
+//! has replaced. The keys of the etcd port keep their versions longer, back to the *history point*. The versions that
+//! only this point keeps are the *history*. A *life time* is `gc.life-time`.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -14,12 +17,13 @@ use types::{RegionDescriptor, RegionId, Timestamp};
 
 use crate::error::Error;
 
-/// A region with few writes waits one life time for so many keys between two GC passes: a day for a million keys, by
-/// default.
+/// Between two GC passes, a region with few writes rests for one life time per this number of its keys. By default that
+/// is a day for a million keys.
 const KEYS_PER_LIFE: f64 = 7000.0;
-/// So many failed GC passes of a region in a row are reported. One may fail in an election.
+/// The number of failed GC passes of a region in a row from which health reports them. A single pass may fail because
+/// of an election.
 const FAILURES_TOLD: u32 = 2;
-/// After so many life times under other leaders, a region counts as unknown again.
+/// An account is dropped when the store has not led its region for this number of life times.
 const LIVES_REMEMBERED: u32 = 16;
 
 /// The accounts of the regions that the store leads, or has led lately.
@@ -28,11 +32,11 @@ pub struct Ledger {
     accounts: BTreeMap<RegionId, Account>,
 }
 
-/// A region that should be collected.
+/// A region that needs a GC pass.
 #[derive(Clone, Debug)]
 pub struct Due {
     pub region: Arc<RegionDescriptor>,
-    /// A quarter of the region's keys may be garbage.
+    /// Whether a quarter of the region's keys or bytes may be garbage.
     pub is_urgent: bool,
 }
 
@@ -44,23 +48,31 @@ struct Mark {
 }
 
 struct Account {
+    /// The region and its counters, as last noted.
     led: Led,
+    /// When the store was last seen to lead the region.
     seen_at: Timestamp,
-    /// The last measurement, less the deletes of GC passes since.
+    /// The region's number of keys: the last measurement, less the deletes of GC passes since then.
     keys: u64,
-    /// Deletes of GC passes that `Led::written_keys` does not show yet. They make no garbage.
+    /// The deletes of GC passes that `Led::written_keys` does not show yet. They will be subtracted from it, because
+    /// they make no garbage.
     own_writes: u64,
+    /// The count of all writes so far.
     latest: Mark,
-    /// The next mark that becomes ripe. It stays while more writes come, or a busy region would never be ripe.
+    /// The count that becomes ripe next. It stays fixed while more writes come. With `latest` alone, the writes of a
+    /// busy region would never be ripe.
     next: Mark,
+    /// The count of the writes that are ripe.
     ripe_writes: u64,
+    /// The count of the writes that were ripe at the last complete GC pass.
     collected_writes: u64,
     collected_at: Option<Timestamp>,
     tried_at: Option<Timestamp>,
     /// How many GC passes in a row have failed, and the last reason.
     failures: Option<(u32, String)>,
-    /// What the last GC pass has kept for the history point, and the bytes that this point has freed since (E15).
+    /// The size of the history that the last GC pass has kept, by age (E15).
     history: HistorySize,
+    /// The bytes of that history which the history point has passed since then, so that a GC pass can delete them.
     freed_bytes: u64,
 }
 
@@ -73,7 +85,8 @@ impl Ledger {
     pub fn note(&mut self, regions: Vec<Led>, now: Timestamp) {
         for led in regions {
             let account = self.accounts.entry(led.region.id).or_insert_with(|| Account::new(led.clone(), now));
-            // Another store may have led between two terms, and sent its writes in a snapshot, which counts none.
+            // Between two terms, another store may have led the region, and sent its writes here in a raft snapshot,
+            // which counts no writes. So count one write for each new term.
             if account.led.term != led.term {
                 (account.latest, account.own_writes) = (Mark { writes: account.latest.writes + 1, at: now }, 0);
             }
@@ -81,12 +94,12 @@ impl Ledger {
         }
     }
 
-    /// Notes the history point.
+    /// Notes the present history point, which turns the history below it into garbage.
     pub fn free_history(&mut self, point: Timestamp) {
         self.accounts.values_mut().for_each(|account| account.freed_bytes += account.history.free(point));
     }
 
-    /// The history of the regions that were noted at `now`.
+    /// Returns the total history of the regions that were noted at `now`.
     pub fn history(&self, now: Timestamp) -> HistorySize {
         let mut sum = HistorySize::default();
         let led = self.accounts.values().filter(|account| account.seen_at == now);
@@ -94,8 +107,9 @@ impl Ledger {
         sum
     }
 
-    /// The due regions among those that were noted at `now`. Urgent ones come first, unless their last GC pass has
-    /// failed. Among unknown regions the youngest comes first: a split may have given it the garbage of a busy region.
+    /// Returns the regions that need a GC pass, among those that were noted at `now`. Urgent regions come first, unless
+    /// their last GC pass has failed. Among the regions that have had no pass, the highest id comes first: such a
+    /// region is young, and a split may have given it the garbage of a busy region.
     pub fn due(&mut self, now: Timestamp, safe_point: Timestamp, space: impl Fn(RegionId) -> Space) -> Vec<Due> {
         let life_time = self.life_time;
         self.accounts.retain(|_, account| now.since(account.seen_at) <= life_time.saturating_mul(LIVES_REMEMBERED));
@@ -119,7 +133,8 @@ impl Ledger {
         due.into_iter().map(|(_, due)| due).collect()
     }
 
-    /// Notes a GC pass of a due region. A GC pass that has reached the region's end gives its history.
+    /// Notes the result of a GC pass. `Ok(Some(…))` means that the pass has reached the region's end, and has the
+    /// history that stays.
     pub fn note_gc(&mut self, region: RegionId, deleted_keys: u64, result: Result<Option<HistorySize>, Error>) {
         let Some(account) = self.accounts.get_mut(&region) else { return };
         account.own_writes += deleted_keys;
@@ -133,7 +148,7 @@ impl Ledger {
         account.failures = result.err().map(|error| (failures.saturating_add(1), error.to_string()));
     }
 
-    /// A sentence about the regions that were noted at `now`, and whose GC passes fail again and again.
+    /// Returns a sentence about the regions that were noted at `now`, and whose GC passes fail again and again.
     pub fn last_error(&self, now: Timestamp) -> Option<String> {
         let led = self.accounts.iter().filter(|(_, account)| account.seen_at == now);
         let failed = led.filter_map(|(region, account)| Some((region, account.failures.as_ref()?)));
@@ -147,15 +162,16 @@ impl Ledger {
     }
 }
 
-/// Whether even a few writes are worth a GC pass. A write does not show the size of the value that it replaces. So
-/// where long values take a quarter of the bytes, a few writes may free that quarter. A GC pass does not read these
-/// values.
+/// Returns whether even a few writes are worth a GC pass at once. They are on a nearly full disk, and where long values
+/// take a quarter of the region's bytes. A write does not show the size of the value that it replaces, so a few writes
+/// may free that quarter. And the pass is cheap there, because it does not read the long values.
 fn needs_no_rest(space: Space) -> bool {
     space.is_disk_short || space.default_bytes > space.bytes / 4
 }
 
 impl Account {
-    /// The region may have garbage from before the peer's start. That counts as one write.
+    /// Opens an account. The region may have garbage from before the peer started, so the account begins with one extra
+    /// write.
     fn new(led: Led, now: Timestamp) -> Self {
         let mark = Mark { writes: led.written_keys + 1, at: now };
         Self {
@@ -186,10 +202,11 @@ impl Account {
                 self.own_writes -= own;
                 written - own
             }
-            // A merge brings the garbage of another region, and a new peer has not counted all writes.
+            // The region has split or merged, or its peer has restarted its count. A merge brings the garbage of
+            // another region, and a new peer has not counted all writes. So assume that all keys were written.
             _ => {
                 self.own_writes = 0;
-                // Another part of a split would count the same history.
+                // Forget the history's size. After a split, the other part would count the same bytes again.
                 self.history = HistorySize::default();
                 self.keys + 1
             }
@@ -243,8 +260,8 @@ mod tests {
             rounds
         }
 
-        /// In which round the region is due, with so many writes in each, and whether it is urgent. It is collected
-        /// then.
+        /// Runs rounds with `writes` writes in each, until the region is due, and then notes a GC pass. Returns the
+        /// number of that round, and whether the region was urgent.
         fn until_due(&mut self, writes: u64) -> Option<(u32, bool)> {
             (1..500).find_map(|round| {
                 (self.now, self.written_keys) = (self.now.plus(LIFE), self.written_keys + writes);

@@ -1,9 +1,19 @@
-//! The tasks of a store: the queue of its layer, its journal, the safe points with the store's barrier (a service GC
-//! safe point), resolve-locks and GC passes.
+//! The background tasks of a transactional store. `mvcc` evaluates one request in one region, and can neither wait for
+//! a timer nor call another region or the TSO. These tasks do that work:
 //!
-//! Invariants: all their own requests are in the background, so they keep no region from merging and set no barrier.
-//! Without old locks and old versions they write nothing, so idle regions sleep on. They keep nothing on disk: each of
-//! them may stop at any step.
+//! - `queue` takes jobs from `mvcc`, such as resolving a lock whose primary key lies in another region. It passes calls
+//!   of stored procedures to `groups`, watch requests to `journal`, and requests for follower reads to `close`.
+//! - `safe_points` fetches the safe points, and protects long readers with a *barrier* (a service GC safe point).
+//! - `advance` resolves old locks in the whole cluster, and then advances the GC safe point.
+//! - `gc` deletes the old versions in the regions that the store leads. `ledger` tells it which regions need that.
+//!
+//! For example, a key is overwritten at 12:00. With the default `gc.life-time` of 10 minutes, `advance` moves the GC
+//! safe point past that write by about 12:20, and `gc` may then delete the old version. Without these tasks, old
+//! versions would fill the disks.
+//!
+//! Invariants: the tasks mark their own requests as background requests, which keep no region from merging and cause no
+//! barrier. Without old locks and old versions the tasks write nothing, so idle regions go on hibernating. They keep
+//! nothing on disk, so each of them may stop at any step.
 
 mod advance;
 mod close;
@@ -43,8 +53,8 @@ pub struct Tasks {
     reports: Arc<Reports>,
 }
 
-/// Starts the tasks of a store whose cluster is transactional. They run until the host's executor drops them. The
-/// store runs the procedures of leases, and those that are given here.
+/// Starts the tasks of a store whose cluster is transactional. They run until the host's executor drops them. The store
+/// serves the stored procedures of leases, and those of `procedures`.
 pub fn start(
     client: &Client,
     store: StoreId,
@@ -69,23 +79,24 @@ pub fn start(
 }
 
 impl Tasks {
-    /// The gate for requests from outside. The tasks keep its time fresh.
+    /// Returns the gate that checks the timestamps in clients' requests against the TSO. The tasks' own TSO requests
+    /// keep the gate's estimate of the TSO fresh.
     pub fn gate(&self) -> &Gate {
         &self.gate
     }
 
-    /// Asks for the safe points now. Without an answer, the store keeps the ones that it knows.
+    /// Fetches the safe points from the coordinator now. Without an answer, the store keeps the ones that it knows.
     pub async fn renew_safe_points(&self) {
         if let Ok(safe_points) = self.client.safe_points().await {
             self.mvcc.learn(safe_points);
         }
     }
 
-    /// Advances the safe points now, as far as the life time and the barriers allow, unless that is left to an
-    /// application. Then asks for them.
+    /// Advances the safe points now, as far as `gc.life-time` and the barriers allow, and then fetches them. With
+    /// `gc.walks` off, an application advances them, and this method only fetches them.
     ///
     /// # Errors
-    /// When the resolve-locks pass has stopped.
+    /// Fails if the resolve-locks pass could not finish.
     pub async fn advance_safe_points(&self) -> Result<(), Error> {
         let cluster = self.client.cluster().in_background();
         let advanced = if self.config.walks { advance::now(&cluster, &self.config).await } else { Ok(()) };
@@ -93,16 +104,17 @@ impl Tasks {
         advanced
     }
 
-    /// The same as [`gc`](Self::gc), but waits a little for leaders that do not know this store's safe point yet.
+    /// Like [`gc`](Self::gc), but waits a little for leaders that do not know this store's GC safe point yet.
     ///
     /// # Errors
-    /// The same.
+    /// The errors of `gc`.
     pub async fn gc_up_to_safe_point(&self, range: &KeyRange) -> Result<(), Error> {
         let cluster = self.client.cluster().in_background();
         gc::gc_at(&cluster, range, self.mvcc.safe_points().gc, 2 * self.config.poll_period()).await
     }
 
-    /// Whether this store's last resolve-locks pass has run to its end, and only a barrier has limited it.
+    /// Returns whether this store's last resolve-locks pass has finished, but a barrier has kept the safe point below
+    /// its target.
     pub fn is_held_back(&self) -> bool {
         self.reports.is_held_back.load(Ordering::Relaxed)
     }
@@ -110,17 +122,17 @@ impl Tasks {
     /// Runs GC on a range of stored keys now, at the leaders of its regions (T20).
     ///
     /// # Errors
-    /// When a region does not answer in time, or refuses. The rest of the range is not collected then.
+    /// Fails if a region does not answer in time, or refuses. The rest of the range is not collected then.
     pub async fn gc(&self, range: &KeyRange) -> Result<(), Error> {
         gc::gc_now(&self.client.cluster().in_background(), range).await
     }
 
-    /// A sentence about the regions whose GC passes fail again and again, if there are any.
+    /// Returns a sentence about the regions whose GC passes fail again and again, if there are any.
     pub fn last_gc_error(&self) -> Option<String> {
         self.reports.last_error_of(Task::Gc)
     }
 
-    /// What the store knows of the collection of old versions.
+    /// Returns what the store knows of the collection of old versions.
     pub fn gc_status(&self) -> GcStatus {
         let safe_points = self.mvcc.safe_points();
         let now = self.client.cluster().oracle().estimate();

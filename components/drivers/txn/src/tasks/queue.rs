@@ -1,6 +1,12 @@
-//! Does the work that a request of the layer cannot do in its own region: syncs (T10), resolves (T14), edges of waits
-//! (T16), and a follower's questions to its leader (V10).
-//! Also starts the requests of watches to the store (W11), and queues commands (N2).
+//! Runs the jobs that `mvcc` queues because a request cannot do them within its own region:
+//!
+//! - A *sync* fetches a timestamp and the safe points, which a new leader needs for its `max_ts` (T10).
+//! - A *resolve* asks a lock's primary key for the outcome of its transaction (T14).
+//! - A *detect* reports a wait for a lock, as an *edge* of the wait-for graph, to the deadlock detector (T16).
+//! - A *close* asks a region's leader to make a timestamp safe for reads at this follower (V10).
+//!
+//! This task also starts the requests of watches (W11), and queues *commands*, the calls of stored procedures, for
+//! their group commit (N2).
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -23,22 +29,24 @@ use super::journal::JournalTasks;
 use crate::cluster::{ClusterSession, UndeterminedFlag};
 use crate::resolver::TxnResolver;
 
-/// The most running tasks of one kind, so that no kind stops another. A further task is dropped, and the layer asks
-/// again.
+/// The most running jobs of one kind. Each kind has its own bound, so that no kind starves another. A further job is
+/// dropped, and `mvcc` asks again.
 const MAX_RUNNING: usize = 4096;
-/// The same for the requests that wait for news. An embedded member answers 4,096 calls of another member at a time,
-/// and commits need some.
+/// The most watch requests that wait for a new version. An embedded store serves only 4,096 calls of another store at a
+/// time, and some must stay free for commits.
 const MAX_WAITING_NEWS: usize = 3072;
 /// The most requests that wait for the end of one transaction.
 const MAX_RESPONDERS: usize = 1024;
-/// An edge expires after this time, so a later answer is of no use.
+/// The timeout of a request to the deadlock detector. An edge expires there after this time, so a later answer is of no
+/// use.
 const DETECT_TIMEOUT: Duration = Duration::from_secs(1);
 const TOO_MANY_WATCHES: RequestError = RequestError::ServerIsBusy { reason: "too many watches wait at this store" };
 
-/// The transactions that the resolver works on, each with the requests that wait for it.
+/// The transactions that are being resolved, by start timestamp and primary key, each with the requests that wait for
+/// its outcome.
 type Resolving = Arc<Mutex<BTreeMap<(Timestamp, Bytes), Vec<Responder<Option<Outcome>>>>>>;
 
-/// Counts the running tasks of one kind: each holds a clone.
+/// Counts the running jobs of one kind. Each job holds a clone, so the reference count is their number plus one.
 #[derive(Clone, Default)]
 struct Slots(Arc<()>);
 
@@ -65,7 +73,8 @@ pub(super) async fn run(cluster: ClusterSession, journal: JournalTasks, groups: 
                 }
             }
             LayerTask::Command(queued) => groups.add(queued),
-            // The store's bound of requests bounds these tasks: each ends with the wait of its group.
+            // These tasks need no bound of their own. Each belongs to one waiting group of commands, and ends with that
+            // wait, and the store bounds its waiting requests.
             LayerTask::Timestamps { count, above, responder } => {
                 let oracle = Arc::clone(cluster.oracle());
                 let deadline = host.now() + ORACLE_PATIENCE;
@@ -87,7 +96,8 @@ pub(super) async fn run(cluster: ClusterSession, journal: JournalTasks, groups: 
                 }
             }
             LayerTask::Serve(call) => {
-                // A store that has never served a watch has no task for its journal.
+                // The first watch request starts the task that maintains the journal of recent commits. So a store
+                // without watches has no such task.
                 if let Some(keeper) = keeper.take() {
                     host.spawn(keeper.tend());
                 }
@@ -116,8 +126,9 @@ async fn serve(journal: JournalTasks, call: StoreCall, _slot: Slots) {
     responder.respond(journal.serve(request, room).await);
 }
 
-/// Queues a responder, and says whether the resolver must start. A transaction has one outcome, so all goals can share
-/// a run.
+/// Adds a request to those that wait for a transaction's outcome. Returns true if it is the first one, so that the
+/// caller must start the resolve. A transaction has only one outcome, so requests share a resolve even if one wants a
+/// rollback and another only the decision.
 fn enqueue(resolving: &Resolving, wish: &Resolve, responder: Responder<Option<Outcome>>) -> bool {
     let mut resolving = resolving.lock();
     let has_room = resolving.len() < MAX_RUNNING;
@@ -142,6 +153,8 @@ async fn resolve(cluster: ClusterSession, wish: Resolve, resolving: Resolving) {
     responders.into_iter().flatten().for_each(|responder| responder.respond(outcome));
 }
 
+/// Reports an edge to the deadlock detector, at the leader of the first region, and answers with the cycle that the
+/// edge closes, if any. Withdraws the edge when `ended` says that the wait is over.
 async fn detect(
     cluster: ClusterSession,
     edge: WaitForEntry,
@@ -156,7 +169,7 @@ async fn detect(
     let undetermined = UndeterminedFlag::default();
     let answer = cluster.call_stored(Bytes::new(), &undetermined, request.clone()).await;
     let cycle = answer.ok().map(|(_, response)| response.cycle);
-    // The graph does not keep an edge that closes a cycle.
+    // The detector does not keep an edge that closes a cycle, so such an edge needs no withdrawal.
     let may_be_kept = cycle.as_ref().is_none_or(Vec::is_empty);
     responder.respond(cycle);
     if may_be_kept {

@@ -1,5 +1,8 @@
-//! Tells the layer the safe points (T18), and protects the store's long readers with a barrier: a service GC safe point
-//! (T19).
+//! Polls the coordinator for the safe points, and passes them to `mvcc` (T18). Also protects the store's long readers
+//! from GC with a *barrier*, which is a service GC safe point (T19).
+//!
+//! For example, an export reads at one timestamp for an hour, although the *life time* of old versions (`gc.life-time`)
+//! is 10 minutes. The store sees that old timestamp in the export's requests, and keeps a barrier just below it.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,17 +18,19 @@ use super::status::{Reports, Task};
 use crate::cluster::ClusterSession;
 use crate::error::Error;
 
-/// A barrier protects no older timestamp, or one forgotten reader would fill the disks.
+/// A barrier protects no timestamp that is older than this. Otherwise one forgotten reader would fill the disks.
 const MAX_BARRIER_AGE: Duration = Duration::from_secs(24 * 3600);
-/// The oracle counts the life of a barrier in seconds.
+/// The shortest TTL of a barrier, because the coordinator counts it in whole seconds.
 const MIN_BARRIER_TTL: Duration = Duration::from_secs(1);
-/// How far a new leader of the coordinator may let the timestamps jump.
+/// How far the TSO may jump ahead when the coordinator gets a new leader. A barrier expires by TSO time, so its TTL
+/// includes this margin.
 const LARGEST_JUMP: Duration = Duration::from_secs(3);
 
-/// The timestamps that requests have used within a life time.
+/// The timestamps that requests have used within the last life time.
 #[derive(Default)]
 struct InUse {
-    /// Uses with their moments. Both rise: a use hides the earlier uses of younger timestamps.
+    /// The used timestamps, each with the moment of its use, sorted by both. A new use removes the earlier uses of the
+    /// same or higher timestamps, because its barrier protects them too.
     uses: VecDeque<(Timestamp, Instant)>,
 }
 
@@ -35,8 +40,10 @@ impl InUse {
         self.uses.extend(used.map(|used| (used, now)));
     }
 
-    /// The oldest timestamp, if a barrier is needed. Short transactions need it only after half a life time. A long
-    /// reader needs it at once: a restart would lose its use, and its next read may come after the safe point.
+    /// Returns the oldest timestamp in use, if a barrier is needed. A timestamp that was fresh at its use, as in a
+    /// short transaction, needs a barrier only when it is half a life time old. A timestamp that was already old at its
+    /// use belongs to a long reader, and needs a barrier at once. Otherwise a restart of the store would forget that
+    /// use, and the safe point could pass the reader before its next read.
     fn to_protect(&self, present: Timestamp, now: Instant, life_time: Duration) -> Option<Timestamp> {
         let needs_barrier = |(used, at): &(Timestamp, Instant)| {
             let age = present.since(*used);
@@ -49,15 +56,15 @@ impl InUse {
 /// The barrier of this process.
 struct Barrier {
     store: StoreId,
-    /// Each start of a store has another name. So it leaves the barrier of the previous start alone, whose uses it does
-    /// not know.
+    /// The barrier's name, which differs for each start of the store. So a restarted store leaves its previous barrier
+    /// alone, whose readers it does not know.
     name: Option<Bytes>,
-    /// Whether the oracle may have the barrier.
+    /// Whether the coordinator may have the barrier.
     is_set: bool,
 }
 
 impl Barrier {
-    /// Keeps the barrier below a timestamp, or ends the barrier.
+    /// Sets or renews the barrier just below `oldest`. With `None`, lets the barrier expire.
     async fn keep(
         &mut self,
         cluster: &ClusterSession,
@@ -67,13 +74,14 @@ impl Barrier {
     ) -> Result<(), Error> {
         let name = self.name.get_or_insert_with(|| format!("raftyard-store-{}-{present}", self.store).into());
         if let Some(oldest) = oldest {
-            // A transaction at the safe point itself may read, but may not lock (T18), and pd-server does not stop
-            // below a barrier.
+            // Stay one below the reader's timestamp. pd-server advances the safe point up to a barrier itself, and a
+            // transaction at the safe point may read, but may not lock (T18).
             let at = Timestamp(oldest.get().saturating_sub(1)).max(present.minus(MAX_BARRIER_AGE));
-            // After a crash, the barrier must last from a read that no poll has seen until the poll behind the next
-            // read.
+            // The barrier must outlast a crash of this store. A reader may pause for a life time between two reads. The
+            // crash may come before a poll has seen the first read, and only the poll after the second read sets a new
+            // barrier.
             let ttl = config.lives(1) + 4 * config.poll_period() + LARGEST_JUMP;
-            // First: a question without an answer may have set the barrier.
+            // Set the flag before the request: a request that gets no answer may still have set the barrier.
             self.is_set = true;
             cluster.oracle().barrier(name, at, ttl).await?;
         } else if self.is_set {
@@ -91,7 +99,8 @@ pub async fn run(cluster: ClusterSession, store: StoreId, mvcc: Mvcc, config: Gc
         in_use.note(mvcc.take_oldest_used(), cluster.host().now(), config.lives(1));
         let error = poll(&cluster, &mvcc, &config, &in_use, &mut barrier).await.err();
         reports.report(Task::Poll, error.map(|error| format!("the store cannot renew its safe points: {error}")));
-        // The age must rise while the oracle is silent too, because an alert watches it.
+        // Use the local estimate of the TSO. An alert watches this age, so it must also rise while the coordinator does
+        // not answer.
         let gc = mvcc.safe_points().gc;
         if let Some(now) = cluster.oracle().estimate()
             && gc != Timestamp::ZERO

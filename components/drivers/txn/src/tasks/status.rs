@@ -1,4 +1,7 @@
-//! What a store knows of the collection of old versions.
+//! The status of garbage collection at one store: the safe points, and the last error of each background task.
+//!
+//! A *resolve-locks pass* (`walk` in the code) resolves the cluster's old locks, and then advances the GC safe point. A
+//! *GC pass* deletes the old versions of one region.
 
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -23,24 +26,27 @@ pub struct GcStatus {
     pub safe_points: SafePoints,
     /// The age of the GC safe point; `None` before the cluster's first resolve-locks pass.
     pub age: Option<Duration>,
-    /// How long ago this store has finished a resolve-locks pass.
+    /// How long ago a resolve-locks pass of this store last advanced the GC safe point; `None` if none has.
     pub last_walk: Option<Duration>,
     /// A sentence that says why old versions stay; `None` if this store sees no reason.
     pub trouble: Option<String>,
 }
 
-/// The tasks that can fail. The error of an earlier one explains those of the later ones.
+/// The tasks that can fail. A failure of an earlier one in this list causes those of the later ones, so the status
+/// shows the first error.
 #[derive(Clone, Copy)]
 pub enum Task {
+    /// The task that fetches the safe points.
     Poll,
     ResolveLocks,
     Gc,
 }
 
-/// Where the tasks report.
+/// The state that the tasks write, and that the store's status reads.
 pub struct Reports {
     pub logger: Logger,
     pub last_walk: Mutex<Option<Instant>>,
+    /// Whether a service GC safe point has kept the last resolve-locks pass below its target.
     pub is_held_back: AtomicBool,
     last_errors: Mutex<[Option<String>; 3]>,
 }

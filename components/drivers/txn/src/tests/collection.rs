@@ -1,4 +1,5 @@
-//! The resolution of old locks, barriers and GC (T18 to T20).
+//! Tests of garbage collection: the resolution of old locks, *barriers* (service GC safe points), and the deletion of
+//! old versions (T18 to T20).
 
 use mvcc::Request;
 
@@ -86,7 +87,8 @@ fn a_region_that_stops_the_resolution_of_locks_shows_in_the_status() {
 fn a_restart_ends_no_reader_that_reads_once_in_each_life_time() {
     let life_time = 20 * SECOND;
     let config = || GcConfig { life_time, walks: true, ..Default::default() };
-    // The first read comes at once or later. The restart comes right after a read, or after a poll has seen the read.
+    // The cases vary when the reader first reads, and when the store restarts: right after a read, or after its
+    // periodic poll of the safe points has noticed that read.
     for (first, restart_after, pause) in [(0, 1, 0), (0, 3, 0), (0, 3, 9), (5, 0, 3)] {
         let mut world = World::with(&[], config());
         world.put(&["a"], "1");

@@ -1,4 +1,5 @@
-//! Consumers: no key is forgotten, and few looks find nothing (T36).
+//! Tests of consumers, which hand the keys of a range to workers as a job queue (T36). No key may be forgotten, and few
+//! *looks* (scans for a free key) may find nothing.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -13,7 +14,7 @@ use super::leases::outage;
 use super::world::{SECOND, World};
 use crate::{Consumer, Error, Protocol, Transaction};
 
-/// The consumer of one process.
+/// Returns the consumer of a new process.
 fn consumer(world: &World) -> Consumer {
     world.shared.client().consumer(ClusterId(1), .."x")
 }
@@ -31,7 +32,7 @@ async fn pop(consumer: &Consumer) -> Result<Bytes, Error> {
     pop.await
 }
 
-/// Lets a caller wait for a time, in which it must get no key.
+/// Lets a caller wait for `time`, and checks that it gets no key.
 fn idle(world: &mut World, consumer: &Consumer, time: Duration) {
     assert_eq!(world.run(unless(world.client.host().sleep(time), pop(consumer))), None);
 }
@@ -157,7 +158,7 @@ fn the_wait_outlasts_an_outage_and_an_empty_range_is_refused() {
 
 #[test]
 fn bad_jobs_stop_no_good_one_and_come_ever_more_seldom() {
-    // A worker may rest after an error, or cut a hanging job off.
+    // The cases have workers that rest after an error, and a worker that cancels hanging jobs.
     for (bad, rest, hangs) in
         [(1, Duration::ZERO, false), (3, 70 * SECOND, false), (200, SECOND / 100, false), (2, Duration::ZERO, true)]
     {

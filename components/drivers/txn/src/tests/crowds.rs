@@ -1,4 +1,5 @@
-//! Many transactions of one process at one key (T37).
+//! Tests of key queues (`crowds`): many transactions of one process want the same key, and wait for it in the client
+//! (T37).
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -159,7 +160,8 @@ fn commits_without_a_caller_leave_the_queue_at_the_timeout() {
 fn slow_closures_that_read_nothing_run_side_by_side_after_a_collision() {
     let mut world = World::new(&[]);
     let client = &world.client.clone();
-    // The first five commit at one moment. The others come four times as fast as one closure runs.
+    // The first five writers commit at the same moment, and conflict. The others arrive one by one, four of them in the
+    // time that one closure takes.
     let writer = async |at: u32| {
         client.host().sleep(MOMENT / 4 * at.saturating_sub(4)).await;
         let began = client.host().now();

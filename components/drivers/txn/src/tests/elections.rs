@@ -1,4 +1,5 @@
-//! Locks and elections: their order, their tokens, and callers that give up (F2 to F4).
+//! Tests of distributed locks and elections: the order of the holders, their fencing tokens, and callers that give up
+//! (F2 to F4).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,7 +16,7 @@ use crate::{Error, LeaseLoss, Lock, Observer};
 
 const TTL: Duration = Duration::from_secs(6);
 
-/// A process that waits for the lock, until the result is dropped.
+/// Starts a process that waits for the lock. Dropping the returned handle makes the process give up.
 fn contend(world: &mut World) -> RemoteHandle<Lock> {
     let leases = process(world);
     let (task, lock) = async move { leases.lock(b"x", TTL).await.unwrap() }.remote_handle();
@@ -91,7 +92,8 @@ fn a_future_that_is_dropped_at_any_moment_leaves_no_place() {
 #[test]
 fn a_join_with_an_unknown_outcome_cannot_arrive_later() {
     let (mut world, leases) = world();
-    // The reads of the join are served, and then nothing until it has failed.
+    // Serve the reads of the transaction that joins the lock's queue. Then delay its prewrite, and refuse all further
+    // requests, so that its outcome is unknown.
     let mut has_written = false;
     world.rule(move |request| match request {
         Request::Prewrite(_) if !std::mem::replace(&mut has_written, true) => Fate::Delay,

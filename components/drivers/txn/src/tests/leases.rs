@@ -1,4 +1,7 @@
-//! Key leases: their keys, their revokes, and how reapers and keepers count (X9 to X11, F1).
+//! Tests of key leases: their keys, their revokes, and their timing (X9 to X11, F1).
+//!
+//! A *reaper* is the task that revokes expired leases. A *keeper* is the owner's task that sends keep-alives. The
+//! leases' own keys, their *records*, lie below `z/`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -18,7 +21,8 @@ use crate::{
 
 pub const MOMENT: Duration = Duration::from_millis(200);
 
-/// The leases of one process. Their records have a region of their own in [`world`].
+/// Returns the handle for the leases that a new process would have. In [`world`], the records have a region of their
+/// own.
 pub fn process(world: &World) -> Leases {
     Leases::new(&world.shared.client(), ClusterId(1), "z/".into())
 }
@@ -47,13 +51,13 @@ pub fn put(world: &mut World, key: &str, value: &str, lease: &Lease) {
     world.run(txn.commit()).unwrap();
 }
 
-/// The pairs outside of the records.
+/// Returns all pairs but the records of the leases, as text.
 pub fn data(world: &mut World) -> String {
     let txn = begin(world, &process(world));
     text(world.run(txn.scan(KeyRange::new("", "z"), usize::MAX)).unwrap())
 }
 
-/// Refuses all requests while the result is set.
+/// Starts an outage: all requests are refused until the caller clears the returned flag.
 pub fn outage(world: &World) -> Arc<AtomicBool> {
     let is_out = Arc::new(AtomicBool::new(true));
     let shared = Arc::clone(&is_out);
@@ -156,7 +160,8 @@ fn a_stream_of_puts_does_not_starve_a_slow_expiry() {
     let (mut world, leases) = world();
     let _reaper = reaper(&world);
     let lease = world.run(leases.grant(SECOND)).unwrap();
-    // Each run of the revoke takes so long that four conflicts do not fit into the two seconds after a mark.
+    // Each try of the revoke is slow. So its four conflicts take longer than the two seconds after an advance of the
+    // resolved ts, within which a reaper's first read must return.
     let shared = Arc::clone(&world.shared);
     let mut first_try = None;
     world.rule(move |request| {
@@ -347,7 +352,7 @@ fn a_keeper_tells_of_a_doubt_and_keeps_its_lease_through_an_outage() {
 fn a_renewal_is_one_write_and_a_dropped_keeper_sends_none() {
     let (mut world, leases) = world();
     let lease = world.run(leases.grant(3 * SECOND)).unwrap();
-    // The first command of a tenure is sent twice (N5).
+    // Warm up: a new leader refuses the first call of a stored procedure, which is then sent again (N5).
     world.run(lease.keep_alive()).unwrap();
     let writes = Arc::new(AtomicUsize::new(0));
     let counted = Arc::clone(&writes);
@@ -385,7 +390,8 @@ fn mistakes_are_named() {
     assert!(world.run(leases.lock(b"", SECOND)).unwrap_err().to_string().contains("give 1 to 1024"));
 }
 
-/// A lease that has reserved the keys `a`, `b` and `c`.
+/// Returns a world with a lease that has reserved the keys `a`, `b` and `c`: they are deleted, and come back when the
+/// lease ends.
 fn after_reservations() -> (World, Leases, Lease) {
     let (mut world, leases) = world();
     world.put(&["a", "b", "c"], "job");
@@ -480,7 +486,7 @@ fn a_reaper_asks_for_many_leases_at_a_time_and_revokes_fewer() {
     let leases = leases.with_credit();
     let _reaper = reaper(&world);
     let all: Vec<_> = world.run(join_all((0..900).map(|_| leases.grant(4 * SECOND).map(Result::unwrap))));
-    // The questions and the reads of revokes that arrive at each moment.
+    // For each moment, count the reaper's requests about unwritten keep-alives, and the reads of its revokes.
     let moments = Arc::new(parking_lot::Mutex::new(std::collections::BTreeMap::<_, [usize; 2]>::new()));
     let (clock, seen) = (Arc::clone(&world.shared), Arc::clone(&moments));
     world.rule(move |request| {

@@ -1,4 +1,5 @@
-//! How many reapers share the work: seats and turns (X20, X21).
+//! Tests of how several *reapers*, the tasks that revoke expired leases, share their work. Only the three with a
+//! *reaper slot* (`seat`) track expiry (X20), and only one at a time has the *turn* to revoke a lease (X21).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,7 +21,7 @@ struct Store {
     reaper: Reaper,
 }
 
-/// They start one after the other, so the first three get the seats.
+/// Starts `count` reapers one after the other, so the first three get the slots.
 fn stores(world: &mut World, count: usize) -> Vec<Store> {
     let start = |_| {
         let leases = process(world);

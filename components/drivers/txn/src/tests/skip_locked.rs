@@ -1,4 +1,5 @@
-//! Scans that lock and skip (T34).
+//! Tests of scans that lock the keys that they return, and skip the keys that others have locked, like SQL's
+//! `FOR UPDATE SKIP LOCKED` (T34).
 
 use layer::Executor;
 use mvcc::Request;
@@ -7,7 +8,7 @@ use super::locks::die;
 use super::world::{Fate, SECOND, World, text};
 use crate::{Error, Isolation, Protocol, Scan, Transaction, TxnOptions};
 
-/// The first pairs that a transaction can lock.
+/// Locks the first `limit` free pairs in `txn`, and returns them as text.
 fn take(world: &mut World, txn: &Transaction, limit: usize) -> String {
     text(world.run(txn.range(.."x").skip_locked().limit(limit).all()).unwrap())
 }
@@ -44,7 +45,7 @@ fn the_keys_and_values_are_the_newest_ones_under_the_own_writes() {
     txn.put("e", "own");
     let mut stream = txn.range(..).skip_locked().stream();
     assert_eq!(world.run(stream.next()), Some(Ok(("0".into(), "new".into()))));
-    // The scan has its candidates already.
+    // The scan has already read which keys it will try to lock. It must still see these later writes.
     world.put(&["a"], "new");
     world.write(|other| other.delete("b")).unwrap();
     assert_eq!(text(world.run(futures::TryStreamExt::try_collect(stream)).unwrap()), "a=new d=old e=own");

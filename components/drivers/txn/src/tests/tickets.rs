@@ -1,4 +1,8 @@
-//! Lists with tickets and stale entries: the parts of a revoke, and the sweep (X18, X19). The simulator has the races.
+//! Tests of revokes in several transactions, and of the *sweep*, which removes stale entries from a lease's list of
+//! keys (X18, X19). The simulator tests the races.
+//!
+//! An entry is *stale* if its key no longer has the lease. A *ticket* is an entry that is written ahead of its key's
+//! put. A *seal* makes the key's region leader refuse the puts with older tickets.
 
 use bytes::Bytes;
 use mvcc::{Request, seals};
@@ -18,7 +22,8 @@ fn world() -> (World, Leases) {
     (world, leases)
 }
 
-/// Lists keys with a plain entry, a ticket, or both. The value of a stale key names no lease afterwards.
+/// Puts `count` keys, and lists them in the lease with a plain entry, a ticket, or both. With `is_stale`, their values
+/// name no lease.
 fn list(world: &mut World, leases: &Leases, name: &str, count: usize, [is_plain, has_ticket, is_stale]: [bool; 3]) {
     let txn = begin(world, leases);
     for number in 0..count {
@@ -39,7 +44,7 @@ fn count(world: &mut World, leases: &Leases, prefix: &str) -> usize {
     world.run(txn.scan(KeyRange::prefix(prefix), usize::MAX)).unwrap().len()
 }
 
-/// How many keys each transaction of a revoke deletes, if it deletes any.
+/// Revokes the lease. Returns how many keys each transaction has deleted, without the transactions that deleted none.
 fn revoke(world: &mut World, leases: &Leases) -> Vec<usize> {
     let mut deleted = Vec::new();
     let mut is_done = false;
@@ -73,7 +78,7 @@ fn a_revoke_of_many_keys_with_tickets_has_bounded_parts() {
     assert_eq!(revoke(&mut world, &leases), [16, 16, 8]);
 }
 
-/// A store of an earlier release knows no seal.
+/// A store of an earlier release does not know the request `Seal`, so a list without tickets must not need it.
 #[test]
 fn a_long_list_without_a_ticket_takes_no_seal() {
     let (mut world, leases) = world();

@@ -1,4 +1,5 @@
-//! A lease belongs to a write (X14).
+//! Tests of lease attachments: a lease is attached to one write of a key, so any later put or delete frees the key from
+//! the lease (X14).
 
 use std::future::ready;
 use std::sync::atomic::{AtomicUsize, Ordering};
