@@ -1,4 +1,4 @@
-//! What a watch gives out.
+//! The items that a watch delivers: batches of changes, and the reason why a watch makes no progress.
 
 use std::fmt;
 
@@ -9,26 +9,30 @@ use types::range::ReadableKey;
 use super::cursor::Cursor;
 use super::options::Order;
 
-/// Some changes, and the position behind them. A batch comes at least once a second, also without changes.
+/// Some changes, and the watch's position after them. A batch comes at least once a second, also without changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Batch<K = Bytes, V = Bytes> {
-    /// About 1 MiB of changes at most, and one change of any size.
+    /// The changes. A batch has about 1 MiB of them at most, but a single change may have any size.
     pub changes: Vec<Change<K, V>>,
-    /// The *mark*: with this batch, all changes up to this timestamp have come, and no other. So a copy now equals a
-    /// snapshot at the mark. `None` inside a large transaction, a window, or the snapshot.
+    /// The resolved timestamp, also called the *mark*. With this batch, the watch has delivered all changes up to this
+    /// timestamp, and no later one. So a copy that has applied them equals a snapshot at this timestamp.
+    ///
+    /// `None` if the batch ends in the middle of a large transaction, of the initial snapshot, or of a window (see
+    /// [`Order::Key`]).
     pub resolved: Option<Timestamp>,
-    /// Resumes behind this batch.
+    /// The position from which a new watch resumes with the changes after this batch.
     pub cursor: Cursor,
-    /// The order of these changes: `Commit`, or `Key` in a window and in the snapshot.
+    /// The order of these changes. It is `Key` in a window and in the initial snapshot, and `Commit` otherwise.
     pub order: Order,
-    /// Whether the changes are pairs of [`Start::Snapshot`](super::Start::Snapshot). The last such batch has the first
-    /// mark.
+    /// Whether the changes are the initial pairs of [`Start::Snapshot`](super::Start::Snapshot). The last such batch
+    /// has the watch's first resolved timestamp.
     pub is_snapshot: bool,
-    /// Whether a store that has answered this watch lets range deletes destroy keys. No watch shows those. Embedded
-    /// transactions have no range deletes.
+    /// Whether the watch may miss range deletes. It is true once a store has answered whose range deletes destroy keys
+    /// without leaving a version, because no watch can show those. Embedded stores have no such range deletes.
     pub misses_range_deletes: bool,
-    /// Why the watch stands still, if that is known. Such a batch is empty, and repeats the last cursor and mark.
+    /// Why the watch makes no progress, if that is known. Such a batch is empty, and repeats the last cursor and the
+    /// last resolved timestamp.
     pub stall: Option<Stall>,
 }
 
@@ -40,7 +44,7 @@ pub struct Change<K = Bytes, V = Bytes> {
     pub key: K,
     /// The new value; `None` for a delete, also of a key that had no value.
     pub value: Option<V>,
-    /// The start timestamp, which names the transaction.
+    /// The start timestamp of the transaction, which identifies it.
     pub start: Timestamp,
     /// The commit timestamp. Transactions with different keys may share one.
     pub commit: Timestamp,
@@ -54,16 +58,16 @@ pub struct Change<K = Bytes, V = Bytes> {
 pub struct Previous<V = Bytes> {
     /// The value.
     pub value: V,
-    /// The commit timestamp of its put.
+    /// The commit timestamp of the put that wrote this value.
     pub commit: Timestamp,
 }
 
-/// Why a watch stands still.
+/// Why a watch makes no progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Stall {
-    /// A transaction may still commit a key right behind the watch's position. The watch goes on when it ends or
-    /// expires.
+    /// A transaction has locked a key, and may still commit it just after the watch's position. The watch continues
+    /// when that transaction ends or its lock expires.
     Lock {
         /// The locked key.
         key: Bytes,

@@ -1,4 +1,6 @@
-//! Checks each batch before a watch gives it out (W13). The changes come from the stores, so a broken rule is an error.
+//! Checks each batch before a watch delivers it: each change must lie in the watched range, between two resolved
+//! timestamps (*marks*), and come once and in order (W13). The changes come from the stores, so a violation is an error
+//! and not a panic.
 
 use proto::txn::Change;
 use types::KeyRange;
@@ -6,7 +8,7 @@ use types::KeyRange;
 use super::cursor::{Point, Position};
 use crate::error::Error;
 
-/// Checks the changes that take the watch of a range from one position to the next.
+/// Checks the changes that move the watch of `range` from the position `from` to the position `to`.
 pub(super) fn check_batch(range: &KeyRange, from: &Position, to: &Position, changes: &[Change]) -> Result<(), Error> {
     Error::require(from.point() <= to.point(), "a mark never goes back")?;
     let (end, is_snapshot) = match from {
@@ -16,7 +18,7 @@ pub(super) fn check_batch(range: &KeyRange, from: &Position, to: &Position, chan
     for change in changes {
         let point = Point::of(change);
         Error::require(range.contains(&change.key), "a change lies in the range of its watch")?;
-        // The pairs of the snapshot are older than the watch's start.
+        // The pairs of the initial snapshot were committed before the watch's start, so they have no lower bound.
         Error::require(is_snapshot || *from.point() < point, "a change lies above the last mark")?;
         Error::require(point <= end, "no change lies above the next mark")?;
     }
@@ -50,7 +52,7 @@ mod tests {
         Position::At(Point::mark(Timestamp(at)))
     }
 
-    /// Whether a batch with the mark 20 may have these versions.
+    /// Returns whether the check accepts these versions in a batch that goes from `from` to the resolved ts 20.
     fn passes(from: &Position, versions: &[(&'static str, u64)]) -> bool {
         let changes =
             versions.iter().map(|&(key, commit_ts)| Change { key: key.into(), commit_ts, ..Change::default() });

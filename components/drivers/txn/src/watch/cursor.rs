@@ -1,4 +1,8 @@
-//! The position of a watch, and its bytes. `docs/internals/format.md` shows them one by one.
+//! The position of a watch, and its encoding as a cursor. `docs/internals/format.md` describes the bytes.
+//!
+//! A watch normally delivers changes in the order of (commit timestamp, key). A *point* is a place in this order. A
+//! *mark* is a point after all keys of its timestamp: a resolved ts. A watch can also scan its range in key order,
+//! either for the initial snapshot or for a *window*, which is all changes between a point and a later mark.
 
 use std::fmt;
 use std::str::FromStr;
@@ -12,58 +16,59 @@ use types::{ClusterId, KeyRange, Timestamp};
 use crate::error::WatchError;
 
 const VERSION: u8 = 1;
-/// The version of a cursor with a birth.
+/// The format version of a cursor that includes the cluster's birth timestamp.
 const BIRTH_VERSION: u8 = 2;
-/// A bound of a range may be the successor of the longest key.
+/// The longest bound of a watched range. A bound may be the successor of the longest key, which has one more byte.
 pub(super) const MAX_BOUND_BYTES: usize = mvcc::MAX_KEY_BYTES + 1;
-/// A cursor has at most four keys.
+/// The longest encoded cursor. It has at most four keys: the two bounds, the key of its point, and that of its scan.
 const MAX_CURSOR_BYTES: usize = 4 * MAX_BOUND_BYTES + 72;
 
-/// Where a watch stands. [`Start::Resume`](super::Start::Resume) goes on from there, at any store of the cluster.
+/// The position of a watch. [`Start::Resume`](super::Start::Resume) continues from there, at any store of the cluster.
 ///
 /// Save it as [bytes](Self::to_bytes), or as the text of `to_string`, which `parse` reads. Later releases read both.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cursor {
     pub(super) cluster: ClusterId,
-    /// The cluster's birth, if a program has chosen the cluster's id; else zero (W21).
+    /// The cluster's *birth*: a timestamp just below its first one, which tells two clusters with the same id apart
+    /// (W21). Zero unless a program has chosen the cluster's id.
     pub(super) birth: Timestamp,
     pub(super) range: KeyRange,
     pub(super) position: Position,
 }
 
-/// A place in the order of commits. The changes up to it are done.
+/// A place in the order of (commit timestamp, key). All changes up to and including this place have been delivered.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Point {
     pub(super) commit: Timestamp,
     pub(super) keys: Keys,
 }
 
-/// Which changes of one commit timestamp are done.
+/// Which changes of one commit timestamp have been delivered.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Keys {
     UpTo(Bytes),
     All,
 }
 
-/// What a watch has given out.
+/// How much a watch has delivered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Position {
-    /// All changes up to a point.
+    /// The watch has delivered all changes up to this point.
     At(Point),
-    /// Those, and a part of the scan that follows.
+    /// The watch has delivered all changes up to the scan's `after`, and the first part of the scan.
     Scanning(Scan),
 }
 
-/// A scan in the order of keys: a window (W15), or the snapshot.
+/// The progress of a scan in key order, which reads a window (W15) or the initial snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Scan {
-    /// For a snapshot this is the mark `until`.
+    /// A window has the changes after this point, up to `until`. For a snapshot, this point is the mark at `until`.
     pub(super) after: Point,
     pub(super) until: Timestamp,
     pub(super) is_snapshot: bool,
-    /// The smaller keys are done.
+    /// The key at which the scan continues. All smaller keys have been delivered.
     pub(super) next_key: Bytes,
-    /// The versions of `next_key` are done up to this timestamp.
+    /// The versions of `next_key` have been delivered up to this timestamp.
     pub(super) next_key_done: Timestamp,
 }
 
@@ -80,7 +85,7 @@ impl Point {
         if let Keys::UpTo(key) = &self.keys { Some(key.clone()) } else { None }
     }
 
-    /// The largest timestamp whose changes are all done.
+    /// Returns the largest timestamp whose changes have all been delivered at this point.
     pub(super) fn whole(&self) -> Timestamp {
         Timestamp(self.commit.0.saturating_sub((self.keys != Keys::All).into()))
     }
@@ -97,12 +102,12 @@ impl Scan {
 }
 
 impl Position {
-    /// The timestamp of the mark, if this position is one.
+    /// Returns the resolved ts, if this position lies exactly after all changes of a timestamp.
     pub(super) fn mark(&self) -> Option<Timestamp> {
         if let Self::At(Point { commit, keys: Keys::All }) = self { Some(*commit) } else { None }
     }
 
-    /// The largest timestamp that the position names.
+    /// Returns the largest timestamp that the position contains.
     pub(super) fn newest(&self) -> Timestamp {
         match self {
             Self::At(point) => point.commit,
@@ -110,7 +115,7 @@ impl Position {
         }
     }
 
-    /// All changes up to this point are done.
+    /// Returns the point up to which all changes have been delivered.
     pub(super) fn point(&self) -> &Point {
         let (Self::At(point) | Self::Scanning(Scan { after: point, .. })) = self;
         point
@@ -128,18 +133,20 @@ impl Cursor {
         &self.range
     }
 
-    /// The cursor needs the history from this timestamp on. A [hold](super::Hold) at this timestamp keeps the cursor
-    /// valid.
+    /// Returns the timestamp from which the cursor needs the old versions. A [hold](super::Hold) at this timestamp
+    /// keeps the cursor valid.
     pub fn timestamp(&self) -> Timestamp {
         self.position.point().whole()
     }
 
-    /// Whether the watch has given out exactly the changes up to the [timestamp](Self::timestamp).
+    /// Returns whether the watch has delivered all changes up to the cursor's [timestamp](Self::timestamp), and no
+    /// others.
     pub fn is_mark(&self) -> bool {
         self.position.mark().is_some()
     }
 
-    /// The cursor's bytes. They have a checksum, and show the watch's range and up to two keys.
+    /// Encodes the cursor. The bytes have a checksum. They are not encrypted, so they reveal the watched range and up
+    /// to two keys.
     pub fn to_bytes(&self) -> Bytes {
         let Point { commit, keys } = self.position.point();
         let writer = match self.birth {
@@ -218,7 +225,7 @@ impl Cursor {
     }
 }
 
-/// The bytes in hex.
+/// Writes the cursor's bytes as hex digits.
 impl fmt::Display for Cursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         HexKey(&self.to_bytes()).fmt(f)
@@ -281,7 +288,8 @@ mod tests {
             for damaged in [&flipped, &bytes[..at], &[&bytes[..], &[0]].concat()] {
                 assert!(matches!(Cursor::from_bytes(damaged), Err(WatchError::Invalid { .. })), "seed {seed}");
             }
-            // With a fitting checksum the parser sees the fields. It takes only bytes that it would write itself.
+            // With a correct checksum, the damage reaches the parser of the fields. That parser must accept only bytes
+            // that the encoder would write.
             let body = &flipped[..flipped.len() - 4 - rng.below(2) as usize];
             let sealed = [body, &checksum(body).to_be_bytes()].concat();
             if let Ok(other) = Cursor::from_bytes(&sealed) {
@@ -294,7 +302,7 @@ mod tests {
         }
     }
 
-    /// Programs save cursors, so these bytes must open in each later release.
+    /// Programs save cursors, so each later release must still decode these bytes.
     #[test]
     fn the_first_format_stays() {
         let range = KeyRange::new("a", "z");

@@ -1,4 +1,6 @@
-//! What a watch shares with other tasks: its status, and their requests for marks (resolved timestamps).
+//! The state that a watch shares with other tasks: its status, and their requests for a resolved ts (a *mark*).
+//!
+//! The *reader* is the future that fetches the watch's changes. It reports here why it makes no progress (a *stall*).
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -11,31 +13,34 @@ use types::{StoreId, Timestamp};
 
 use super::batch::Stall;
 
-/// Looks at a watch that another task reads, and asks it for marks. Cheap to clone. It does not keep the watch open.
+/// Lets a task see the status of a watch that another task reads, and request a resolved timestamp (a *mark*) from it.
+///
+/// A handle is cheap to clone. It does not keep the watch open.
 #[derive(Clone)]
 pub struct WatchHandle(Arc<Mutex<Shared>>);
 
-/// How far a watch has come.
+/// The progress of a watch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct WatchStatus {
-    /// The last mark that the watch has given out.
+    /// The last resolved timestamp that the watch has delivered.
     pub resolved: Option<Timestamp>,
-    /// Why the watch stands still, if it does.
+    /// Why the watch makes no progress, if it is stalled.
     pub stall: Option<Stall>,
 }
 
 #[derive(Default)]
 struct Shared {
     status: WatchStatus,
+    /// The largest resolved ts that any caller has requested.
     wanted: Timestamp,
     /// Wakes the reader when `wanted` rises.
     reader: Option<Waker>,
-    /// The callers of `reached`, by their timestamps.
+    /// The waiting callers of `reached`, by the timestamp that each waits for.
     waiters: BTreeMap<Timestamp, Vec<oneshot::Sender<Timestamp>>>,
     misses_range_deletes: bool,
     destroying_store: Option<StoreId>,
-    /// Whether a page has come since the last look at the stall.
+    /// Whether a region has returned a page of changes since the last call of `stall_of_beat`.
     has_new_page: bool,
     plan_bytes: usize,
     has_ended: bool,
@@ -46,10 +51,11 @@ impl WatchHandle {
         Self(Arc::default())
     }
 
-    /// Asks for a mark at or above a timestamp, as soon as possible. Take the timestamp from the cluster, such as that
-    /// of a commit.
+    /// Requests a resolved timestamp at or above `at`, as soon as possible. Pass a timestamp that the cluster has
+    /// given, such as that of a commit.
     pub fn want(&self, at: Timestamp) {
-        // No mark reaches such a timestamp, so the reader would never rest again.
+        // No resolved ts ever reaches an infinite timestamp, so the reader would send requests without a pause for
+        // ever.
         if !at.is_finite() {
             return;
         }
@@ -60,9 +66,11 @@ impl WatchHandle {
         reader.into_iter().for_each(Waker::wake);
     }
 
-    /// [Asks](Self::want) for a mark, and waits until the watch has given it out. Returns that mark, or `None` if the
-    /// watch has ended before. Another task must read the watch meanwhile, and may still be at work on the mark's
-    /// batch.
+    /// [Requests](Self::want) a resolved timestamp at or above `at`, and waits until the watch has delivered one.
+    /// Returns that timestamp, or `None` if the watch has ended first.
+    ///
+    /// Another task must read the watch meanwhile. When this call returns, that task may still be processing the batch
+    /// with this timestamp.
     pub async fn reached(&self, at: Timestamp) -> Option<Timestamp> {
         let (sender, receiver) = oneshot::channel();
         {
@@ -71,7 +79,8 @@ impl WatchHandle {
             if mark.is_some() || shared.has_ended {
                 return mark;
             }
-            // The waiters of a stuck watch time out and come again, so only those that still wait may stay.
+            // While a watch is stalled, callers time out and call again. Remove those that have given up, or the map
+            // would grow without a bound.
             if shared.waiters.len().is_power_of_two() {
                 shared.waiters.retain(|_, waiters| waiters.iter().any(|waiter| !waiter.is_canceled()));
             }
@@ -83,12 +92,12 @@ impl WatchHandle {
         receiver.await.ok()
     }
 
-    /// How far the watch has come.
+    /// Returns the progress of the watch.
     pub fn status(&self) -> WatchStatus {
         self.0.lock().status.clone()
     }
 
-    /// The memory of the reader's last plan (W15).
+    /// Returns the bytes of the reader's last *plan*: the list of versions that it must read to catch up (W15).
     #[doc(hidden)]
     pub fn plan_bytes(&self) -> usize {
         self.0.lock().plan_bytes
@@ -102,7 +111,7 @@ impl WatchHandle {
         self.0.lock().wanted
     }
 
-    /// Completes when a mark above this timestamp is wanted.
+    /// Completes when a caller has requested a resolved ts above `done`.
     pub(super) async fn wanted_above(&self, done: Timestamp) {
         poll_fn(|context| {
             let mut shared = self.0.lock();
@@ -116,12 +125,12 @@ impl WatchHandle {
         self.0.lock().status.stall = stall;
     }
 
-    /// Ends this stall, unless another request has named another one since.
+    /// Clears this stall from the status, unless another request has reported a different stall since.
     pub(super) fn end_stall(&self, stall: &Stall) {
         self.0.lock().status.stall.take_if(|named| named == stall);
     }
 
-    /// Takes the setting that a store's answer names.
+    /// Records whether a store that has answered turns range deletes into versions. If not, the watch can miss them.
     pub(super) fn note_store(&self, store: Option<StoreId>, keeps_range_deletes: bool) {
         if !keeps_range_deletes {
             let mut shared = self.0.lock();
@@ -130,7 +139,7 @@ impl WatchHandle {
         }
     }
 
-    /// A store whose range deletes the watch [misses](super::Batch::misses_range_deletes), if one is known.
+    /// Returns a store whose range deletes the watch [misses](super::Batch::misses_range_deletes), if one is known.
     #[doc(hidden)]
     pub fn destroying_store(&self) -> Option<StoreId> {
         self.0.lock().destroying_store
@@ -140,7 +149,10 @@ impl WatchHandle {
         self.0.lock().has_new_page = true;
     }
 
-    /// The stall for a repeated batch. While pages come, a page without an answer only waits for a worker.
+    /// Returns the stall to report in the empty batch that a waiting watch repeats each second.
+    ///
+    /// An unavailable region is not reported while other pages still arrive. The unanswered request is then taken to be
+    /// queued for a worker of the store.
     pub(super) fn stall_of_beat(&self) -> Option<Stall> {
         let mut shared = self.0.lock();
         let has_new_page = std::mem::take(&mut shared.has_new_page);
@@ -151,10 +163,10 @@ impl WatchHandle {
         self.0.lock().misses_range_deletes
     }
 
-    /// The watch has given out a mark.
+    /// Records that the watch has delivered a resolved ts, and wakes the callers that have waited for it.
     pub(super) fn note_mark(&self, mark: Timestamp) {
         let mut shared = self.0.lock();
-        // The reader has checked what the stores gave.
+        // The reader has already checked the stores' answers, so only a bug of ours can break this.
         assert!(shared.status.resolved <= Some(mark), "W13: a mark never goes back");
         shared.status.resolved = Some(mark);
         let later = shared.waiters.split_off(&mark.next());
@@ -170,7 +182,7 @@ impl WatchHandle {
         let mut shared = self.0.lock();
         shared.has_ended = true;
         let waiters = std::mem::take(&mut shared.waiters);
-        // After the lock: a waiter that is woken may look at the status.
+        // Release the mutex before the waiters are woken, because a woken waiter may read the status.
         drop(shared);
         drop(waiters);
     }

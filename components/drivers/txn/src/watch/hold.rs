@@ -1,4 +1,5 @@
-//! Holds: named service GC safe points. A hold keeps the history that a stopped watch needs to resume (W14).
+//! Holds. A *hold* is a service GC safe point (a *barrier*) whose name the user chooses. It keeps the old versions that
+//! a stopped watch needs to resume (W14).
 
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -15,34 +16,36 @@ use crate::client::Client;
 use crate::cluster::ClusterSession;
 use crate::error::{Error, WatchError};
 
-/// The name of a hold's barrier is this text and the name of the hold.
+/// The prefix that turns the name of a hold into the name of its barrier (service GC safe point).
 pub const HOLD_PREFIX: &str = "raftyard-hold-";
 const MAX_NAME_BYTES: usize = 64;
 const DAY: Duration = Duration::from_secs(24 * 3600);
-/// The oracle counts the life of a barrier in seconds.
+/// The shortest TTL of a hold. The coordinator counts the TTL of a barrier in whole seconds.
 const MIN_TTL: Duration = Duration::from_secs(1);
 const MAX_TTL: Duration = DAY.saturating_mul(30);
-/// A watch moves its hold after a quarter of the hold's time, or after this time.
+/// A watch renews its hold after a quarter of the hold's TTL, or after this time if that is shorter.
 const MAX_RENEWAL_PERIOD: Duration = Duration::from_secs(60);
 
-/// Keeps the history behind a timestamp, so that a cursor lasts longer than the life time of old versions.
+/// Keeps the versions that a watch needs to resume from a timestamp, so that a cursor stays valid for longer than the
+/// life time of old versions (`gc.life-time`).
 ///
-/// A hold stops the collection of old versions in the *whole* cluster, so the disks fill while it stands still.
+/// A hold stops the garbage collection of these versions in the *whole* cluster. So the disks fill while a hold does
+/// not move.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hold {
-    /// 1 to 64 ASCII letters, digits, and signs of `._-/`. Each consumer needs a name of its own.
+    /// The name: 1 to 64 ASCII letters, digits, and signs of `._-/`. Each consumer needs a name of its own.
     pub name: String,
-    /// The hold ends so long after it was last set: from a second to 30 days.
+    /// The time from the last setting of the hold until it expires: from a second to 30 days.
     pub ttl: Duration,
 }
 
 impl Hold {
-    /// A hold that lasts a day.
+    /// Returns a hold with a TTL of one day.
     pub fn new(name: impl Into<String>) -> Self {
         Self { name: name.into(), ttl: DAY }
     }
 
-    /// The same hold for another time.
+    /// Returns the same hold with another TTL.
     #[must_use]
     pub fn lasting(self, ttl: Duration) -> Self {
         Self { ttl, ..self }
@@ -58,14 +61,14 @@ fn barrier_name(name: &str) -> Result<Bytes, WatchError> {
     Ok(format!("{HOLD_PREFIX}{name}").into())
 }
 
-/// Fails if the history behind a timestamp may be gone.
+/// Fails with `HistoryGone` if GC may have removed versions that a watch of `range` needs to start at `at`.
 pub(super) async fn check_history(cluster: &ClusterSession, range: &KeyRange, at: Timestamp) -> Result<(), WatchError> {
     let oldest = history::oldest(cluster.safe_points().await?, history::encloses(&range.start, &range.end));
     if at < oldest { Err(WatchError::HistoryGone { oldest }) } else { Ok(()) }
 }
 
-/// An empty read at a cursor's timestamp, which the store's barrier then protects (T19). A failure is left to the
-/// watch's next request.
+/// Sends an empty read at the cursor's timestamp. A store keeps a barrier below the timestamps of recent reads (T19),
+/// so this protects the cursor from GC. A failure is ignored: if the history is gone, the watch's next request says so.
 pub(super) fn keep_history(cluster: &ClusterSession, cursor: &Cursor) -> BoxFuture<'static, ()> {
     let cluster = cluster.in_foreground();
     let key = cursor.range.start.clone();
@@ -76,27 +79,29 @@ pub(super) fn keep_history(cluster: &ClusterSession, cursor: &Cursor) -> BoxFutu
 }
 
 impl Client {
-    /// Keeps the history of a cursor for another life time, and at most for a day (W14). For a consumer that works on
-    /// changes which its watch has given out long ago.
+    /// Keeps the old versions that a cursor needs for another `gc.life-time`. Repeated calls keep them for at most a
+    /// day (W14). This is for a consumer that still works on changes which its watch delivered long ago.
     pub fn keep_history(&self, cursor: &Cursor) -> BoxFuture<'static, ()> {
         keep_history(self.cluster(), cursor)
     }
 
-    /// Sets or moves a hold. A cursor with this [timestamp](super::Cursor::timestamp) or a later one then resumes until
-    /// the hold ends.
+    /// Sets a hold at `at`, or moves it there. A cursor with this [timestamp](super::Cursor::timestamp) or a later one
+    /// can then resume until the hold ends.
     ///
     /// # Errors
-    /// `HistoryGone` if the hold comes too late; `Invalid`; `Failed` when the coordinator does not answer.
+    /// `HistoryGone` if the safe point has already passed `at`; `Invalid` for a bad name or TTL; `Failed` when the
+    /// coordinator does not answer.
     pub async fn set_hold(&self, hold: &Hold, at: Timestamp) -> Result<(), WatchError> {
         let name = barrier_name(&hold.name)?;
         if !(MIN_TTL..=MAX_TTL).contains(&hold.ttl) {
             return Err(WatchError::invalid(format!("a hold cannot last {:?}: give from 1 s to 30 days", hold.ttl)));
         }
         let cluster = self.cluster();
-        // First: a mistake must not move a hold that is in use.
+        // Check before the barrier is set, so that a call with a too old timestamp does not move a hold that is in use.
         check_history(cluster, &KeyRange::all(), at).await?;
         cluster.oracle().barrier(&name, at, hold.ttl).await.map_err(Error::from)?;
-        // The safe point may have passed before the barrier stood. Such a barrier would only stop the collection.
+        // Check again, because the safe point may have passed `at` just before the barrier was set. Such a barrier
+        // protects nothing and only blocks GC, so it is removed.
         let checked = check_history(cluster, &KeyRange::all(), at).await;
         if matches!(checked, Err(WatchError::HistoryGone { .. })) {
             drop(self.remove_hold(&hold.name).await);
@@ -107,27 +112,28 @@ impl Client {
     /// Ends a hold, if it exists. A watch with this hold sets it again, so drop the watch first.
     ///
     /// # Errors
-    /// `Invalid`; `Failed` when the coordinator does not answer.
+    /// `Invalid` for a bad name; `Failed` when the coordinator does not answer.
     pub async fn remove_hold(&self, name: &str) -> Result<(), WatchError> {
         let name = barrier_name(name)?;
         Ok(self.cluster().oracle().barrier(&name, Timestamp::ZERO, Duration::ZERO).await.map_err(Error::from)?)
     }
 }
 
-/// Moves the hold of a watch. The hold stays one period behind the batches, because a consumer saves a cursor after it
-/// has got it.
+/// Moves the hold of a running watch forward. The hold stays one renewal period behind the delivered batches, because a
+/// consumer needs time to save a cursor after receiving it.
 pub(super) struct Renewal {
     cluster: ClusterSession,
     name: Bytes,
     ttl: Duration,
     due: Instant,
-    /// The cursor's timestamp at the last renewal.
+    /// The timestamp that the cursor had at the last renewal. The next renewal moves the hold there.
     earlier: Timestamp,
+    /// The request to the coordinator that is in flight.
     question: Option<BoxFuture<'static, Result<(), RequestError>>>,
 }
 
 impl Renewal {
-    /// Sets the hold.
+    /// Sets the hold at `at`, and schedules its first renewal.
     pub(super) async fn begin(client: &Client, hold: &Hold, at: Timestamp) -> Result<Self, WatchError> {
         client.set_hold(hold, at).await?;
         let cluster = client.cluster().clone();
@@ -135,8 +141,10 @@ impl Renewal {
         Ok(Self { cluster, name: barrier_name(&hold.name)?, ttl: hold.ttl, due, earlier: at, question: None })
     }
 
-    /// Called whenever the consumer asks for a batch. `given` is the timestamp of the last cursor that the consumer has
-    /// got. Gives the refusal if the caller has lost the right to hold.
+    /// Renews the hold if that is due. The watch calls this whenever the consumer asks for a batch. `given` is the
+    /// timestamp of the last cursor that the consumer has received.
+    ///
+    /// Returns an error only if the user has lost the permission to set holds.
     pub(super) fn poll(&mut self, given: Timestamp, context: &mut Context<'_>) -> Option<Error> {
         let now = self.cluster.host().now();
         if now >= self.due {
@@ -145,7 +153,8 @@ impl Renewal {
             let cluster = self.cluster.clone();
             let name = self.name.clone();
             let ttl = self.ttl;
-            // A later renewal may succeed. If the safe point passes in between, the cursor gets `HistoryGone`.
+            // A failure is not retried before the next renewal. If the safe point passes the cursor meanwhile, the
+            // watch gets `HistoryGone`.
             self.question = Some(Box::pin(async move { cluster.oracle().barrier(&name, at, ttl).await }));
         }
         let Poll::Ready(answer) = self.question.as_mut()?.poll_unpin(context) else { return None };

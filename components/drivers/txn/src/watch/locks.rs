@@ -1,4 +1,8 @@
-//! Gets the locks that hold a watch out of its way (W7).
+//! Deals with the locks that keep the resolved ts of a watch from advancing (W7).
+//!
+//! If the lock's transaction has ended or expired, its locks are resolved. If it still runs, it is *pushed*: a status
+//! check raises the `min_commit_ts` of its primary lock. The watch lists the pushed transactions in its later requests,
+//! so that the stores can advance the resolved ts past all their locks.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,33 +24,39 @@ use crate::cluster::{ClusterSession, MAX_PARALLEL};
 use crate::error::Error;
 use crate::resolver::{Cleared, clear_regions, transaction_of};
 
-/// A lock goes to the resolver when it holds the watch so far behind the present, and again after this time.
+/// A lock is resolved or pushed when it keeps the resolved ts this far behind the present. The attempt is repeated at
+/// the same interval.
 const PATIENCE: Duration = Duration::from_millis(250);
-/// The timestamp of a push is so old. A primary lock then moves at most once in this time, however many watches push
-/// it.
+/// A push uses a timestamp that is this old. A primary lock is then pushed at most once in this time, however many
+/// watches push it. With the present timestamp, many watches could starve the commit.
 const PUSH_AGE: Duration = Duration::from_millis(200);
-/// The watch forgets a transaction that it has not asked about for so long. It asks again if it meets another lock.
+/// The watch forgets a transaction whose status it has not checked for this long. It checks the status again if it
+/// meets another lock of that transaction.
 const MEMORY: Duration = Duration::from_secs(10);
-/// The timeout of the resolver's requests. No round runs meanwhile.
+/// The timeout of the requests that resolve or push locks. It is short, because the watch reads nothing meanwhile.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// After a refusal the watch leaves all locks to the stores for so long, because each refusal is audited (J10). It then
-/// asks again: the stores do nothing for a caller that has become root.
+/// After a permission error, the watch sends no status checks for this long, because each refusal adds a line to the
+/// audit log. Meanwhile the stores resolve the locks on its behalf (J10). The watch then tries again, because its user
+/// may have become root, and the stores do not do this work for root.
 const DENIAL_PAUSE: Duration = Duration::from_secs(60);
-/// The most bytes of primary keys that a request names.
+/// The most bytes of primary keys in the list of pushed transactions, which goes into each request.
 const MAX_PRIMARY_BYTES: usize = 2 << 20;
 
-/// The running transactions that a watch has asked about, or a store for the watches of its users (J10).
+/// The running transactions whose status a watch has checked. A store has such a list too, for the watches of users who
+/// may not resolve locks themselves (J10).
 pub struct Locks {
     cluster: ClusterSession,
     handle: Option<WatchHandle>,
-    /// By start timestamp and primary key.
+    /// The transactions, by start timestamp and primary key.
     running: Mutex<BTreeMap<(u64, Bytes), Running>>,
+    /// When a status check was last refused for lack of permission.
     denied: Mutex<Option<Instant>>,
 }
 
 struct Running {
+    /// When the transaction's status was last checked.
     asked: Instant,
-    /// That of the primary lock; zero if the transaction cannot be pushed.
+    /// The `min_commit_ts` to which the primary lock was pushed; zero if the transaction has not been pushed.
     min_commit_ts: u64,
 }
 
@@ -55,12 +65,12 @@ impl Locks {
         Self { cluster: cluster.with_timeout(TIMEOUT), handle, running: Mutex::default(), denied: Mutex::default() }
     }
 
-    /// For the store with this client.
+    /// Returns an empty list for a store, which sends its requests through `client`.
     pub fn of_store(client: &Client) -> Self {
         Self::new(&client.cluster().in_background(), None)
     }
 
-    /// For the watch's requests, by rising start timestamps.
+    /// Returns the pushed transactions, sorted by start timestamp, as the requests of a watch list them.
     pub fn pushed(&self) -> Vec<Pushed> {
         let all = self.running.lock();
         let pushed = all.iter().filter(|(_, running)| running.min_commit_ts != 0);
@@ -72,13 +82,14 @@ impl Locks {
         pushed.map(named).collect()
     }
 
-    /// Resolves or pushes those of the locks that are due. The oracle has passed `closed`. Returns whether a lock has
-    /// gone or moved.
+    /// Resolves or pushes those locks of `met` that are due. `closed` is a timestamp that the TSO has already reached.
+    /// Returns whether a lock was removed or pushed further.
     pub(super) async fn clear(&self, met: Vec<LockInfo>, closed: Timestamp) -> bool {
         self.resolve(self.take_due(&met, closed)).await
     }
 
-    /// The locks that are due, by transaction. These transactions count as asked about from now on.
+    /// Returns those locks of `met` that are due to be resolved or pushed, grouped by transaction. These transactions
+    /// count as checked from now on. `closed` is a timestamp that the TSO has already reached.
     pub fn take_due(&self, met: &[LockInfo], closed: Timestamp) -> Vec<Vec<LockInfo>> {
         let estimate = self.cluster.oracle().estimate().unwrap_or_default().max(closed);
         let asked = self.cluster.host().now();
@@ -89,7 +100,7 @@ impl Locks {
             due.entry(transaction_of(lock)).or_default().push(lock.clone());
         }
         for (start_ts, primary) in due.keys() {
-            // A copy, because a slice would keep a whole page in memory.
+            // Copy the key, because a slice would keep the buffer of the whole response in memory.
             all.entry((*start_ts, copied(primary))).or_insert(Running { asked, min_commit_ts: 0 }).asked = asked;
         }
         let mut bytes: usize = all.keys().map(|(_, primary)| primary.len()).sum();
@@ -99,7 +110,8 @@ impl Locks {
         due.into_values().collect()
     }
 
-    /// Resolves or pushes the locks from [`take_due`](Self::take_due). Returns whether a lock has gone or moved.
+    /// Resolves or pushes the locks from [`take_due`](Self::take_due). Returns whether a lock was removed or pushed
+    /// further.
     pub async fn resolve(&self, due: Vec<Vec<LockInfo>>) -> bool {
         if due.is_empty() {
             return false;
@@ -139,7 +151,8 @@ impl Locks {
                         running.min_commit_ts = pushed.max(running.min_commit_ts);
                     }
                 }
-                // After an error too: the transaction's own client, or another reader, may still remove the lock.
+                // An error does not end the watch: the transaction's own client, or another reader, may still remove
+                // the lock.
                 Ok(Cleared::Stays) | Err(_) => self.stall(Stall::Lock { key, holder: Timestamp(lock_version) }),
             }
         }

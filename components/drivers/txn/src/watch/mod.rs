@@ -1,11 +1,19 @@
-//! Watches: the changes of a range of keys, exactly once and in the order of their commits.
+//! Watches (change feeds): the changes of a range of keys, exactly once and in the order of their commits.
 //!
-//! The versions on disk are the feed. A watch pulls them from the leaders of its range, so a slow watch costs the
-//! stores no buffer, and a [`Cursor`] resumes at any store. `docs/internals/design/feeds.md` has the rules.
+//! The problem is that commits do not become visible in the order of their timestamps. For example, a transaction locks
+//! `a` and takes the commit timestamp 90. Before it writes that version, another transaction commits `b` at 100. A feed
+//! that delivered `b` at once would later have to deliver `a` out of order, or skip it. So a watch delivers changes
+//! only up to a *resolved timestamp* (resolved ts): a timestamp at or below which nothing more can commit in the range.
+//! Here the lock on `a` keeps the resolved ts below 90 until its transaction has ended. The API and the code call a
+//! resolved ts a *mark*.
+//!
+//! The MVCC versions on disk are the feed. A watch pulls them from the leaders of its range, so the stores buffer
+//! nothing for a slow watch, and a [`Cursor`] resumes at any store. `docs/internals/design/feeds.md` has the rules.
 //!
 //! Invariants:
-//! - A mark R follows all changes up to R, and precedes all others. Marks never go back (W13).
-//! - A watch that cannot show a change ends with an error. It never skips (W14).
+//! - A resolved ts comes after all changes up to that timestamp, and before all later changes. It never decreases
+//!   (W13).
+//! - A watch that cannot show a change ends with an error. It never skips a change (W14).
 //! - Nothing runs while no caller reads the watch.
 //!
 //! Reading order: `cursor`, `hold`, `spare`, `options`, `batch`, `handle`; then `round`, `locks`, `pages`,

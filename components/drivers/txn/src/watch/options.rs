@@ -1,4 +1,4 @@
-//! The choices of a watch.
+//! The options of a watch: where it starts, the order of its changes, and the bounds of its memory.
 
 use types::Timestamp;
 
@@ -9,14 +9,14 @@ use super::spare::{CATCH_UP_BYTES, Spare};
 /// Where a watch begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Start {
-    /// With the commits that begin after the watch is open.
+    /// The watch shows the commits that begin after it is open.
     Now,
-    /// With the pairs that the range has now, and then with the later commits.
+    /// The watch first shows the pairs that the range has now, and then the later commits.
     Snapshot,
-    /// With the commits above a timestamp, such as that of a transaction's snapshot. A watch waits for a timestamp in
-    /// the future.
+    /// The watch shows the commits above this timestamp, such as that of a transaction's snapshot. If the timestamp
+    /// lies in the future, the watch waits for it.
     After(Timestamp),
-    /// Behind the batch of this cursor. The watch must have the cursor's range.
+    /// The watch continues after the batch that had this cursor. It must have the same range as the cursor.
     Resume(Cursor),
 }
 
@@ -24,37 +24,41 @@ pub enum Start {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Order {
-    /// By commit timestamp, and then by key. A watch that is far behind reads the keys of its range once for
-    /// each 400,000 changes, or more often if the keys are long.
+    /// Changes come by commit timestamp, and then by key. A watch that is far behind scans the keys of its range once
+    /// for every 400,000 changes, or more often if the keys are long.
     #[default]
     Commit,
-    /// In *windows*: all changes between two marks, by key. A window reads the range once, however many changes it has.
+    /// Changes come in *windows*. A window has all changes between two resolved timestamps, sorted by key. It takes one
+    /// scan of the range, however many changes it has.
     Key,
-    /// As `Commit`, but a watch that is more than 32 MiB behind catches up with a window. Each
-    /// [batch](super::Batch::order) names its order.
+    /// Changes come as with `Commit`, but a watch that is more than 32 MiB behind catches up with a window. Each
+    /// [batch](super::Batch::order) says which order it has.
     Cheapest,
 }
 
-/// The choices of a watch. Use the methods, or write `..Default::default()` behind the fields that you set.
+/// The options of a watch. Use the methods, or write `..Default::default()` after the fields that you set.
 #[derive(Clone, Debug, Default)]
 pub struct WatchOptions {
     /// Whether each change comes with the value that it has replaced.
     pub previous: bool,
     /// The order of the changes.
     pub order: Order,
-    /// A hold that the watch sets at its start, and moves along while it is read. It outlasts the watch. It stays
-    /// behind the batches by a minute, or by a quarter of its time if that is less, so save each cursor within that
-    /// time.
+    /// A hold, which keeps the old versions that the watch needs to resume. The watch sets it at its start, and moves
+    /// it forward while the watch is read. The hold remains after the watch has ended.
+    ///
+    /// The hold stays behind the batches by a minute, or by a quarter of its TTL if that is less. So save each cursor
+    /// within that time.
     pub hold: Option<Hold>,
-    /// The watch asks each region in each round, and no store (W11).
+    /// For tests: the watch always reads each region with a `Changes` request, and never polls whole stores (W11).
     #[doc(hidden)]
     pub slow: bool,
     #[doc(hidden)]
     pub limits: Limits,
-    /// A reader that is far behind borrows memory for its plan here.
+    /// The shared memory budget from which a watch that is far behind takes a permit for its *plan*: the list of
+    /// versions that it must read to catch up (W18).
     #[doc(hidden)]
     pub spare: Option<Spare>,
-    /// The size of a plan without a loan, if it is above that of a round.
+    /// The most bytes of a plan without a memory permit. `Limits::catch_up_bytes` applies instead if it is larger.
     #[doc(hidden)]
     pub plan_bytes: usize,
 }
@@ -63,9 +67,11 @@ pub struct WatchOptions {
 #[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// A batch, a page and the answer to a poll end with the change that reaches this size.
+    /// The size of a batch, and of one response from a region or a store. Each ends with the change that reaches this
+    /// size.
     pub batch_bytes: usize,
-    /// The size of a round, and of a plan without a loan (W15).
+    /// The most bytes of changes that the watch buffers and sorts at a time. It also bounds the list of versions for a
+    /// catch-up, if the watch has no memory permit (W15).
     pub catch_up_bytes: usize,
 }
 

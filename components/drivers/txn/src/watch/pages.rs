@@ -1,5 +1,8 @@
-//! Asks the leaders of regions for their `Changes` (W11). That alone is a correct feed. Each call here waits out the
-//! errors that may pass.
+//! Reads the changes of a watch from the region leaders, with `Changes` requests (W11). One response is a *page*.
+//!
+//! These requests alone make a correct feed. The polls of whole stores in `polls.rs` are only faster. The pages are
+//! collected in a *round*, which moves the watch from its position to the next resolved ts. Each call here retries
+//! after temporary errors without a deadline, and meanwhile reports a *stall* in the watch's status.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -22,23 +25,24 @@ use super::round::{Purpose, Round};
 use crate::cluster::{ClusterSession, Direction, MAX_PARALLEL};
 use crate::error::{Error, WatchError};
 
-/// The timeout of each request, with its repeats. A new request follows.
+/// The timeout of one request, including its retries. After that, a new request is sent.
 const TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSES: Pauses = Pauses::growing_ms(20, 500);
-/// The watch's status names a request that has had no answer for so long.
+/// A request without an answer for this long is reported as a stall in the watch's status.
 const LONG_WAIT: Duration = Duration::from_millis(500);
 
-/// The way of one watch to the regions and to the oracle.
+/// Sends the requests of one watch to the regions and to the TSO.
 pub(super) struct Pages {
     cluster: ClusterSession,
-    /// The client's timeout: so long the watch waits for the upgrade of a store.
+    /// How long the watch waits for the upgrade of a store that does not know `Changes`. This is the client's timeout.
     upgrade_timeout: Duration,
     options: WatchOptions,
     handle: WatchHandle,
     stores: Mutex<BTreeSet<StoreId>>,
 }
 
-/// A page, and where the next page of the range begins: the first key, and how far that key is done.
+/// A page, and where the next page of the range begins: its first key, and the timestamp up to which the versions of
+/// that key have been read. `None` at the end of the range.
 pub(super) type Page = (ChangesResponse, Option<(Bytes, Timestamp)>);
 
 impl Pages {
@@ -47,17 +51,18 @@ impl Pages {
         Self { cluster: cluster.with_timeout(TIMEOUT), upgrade_timeout, options, handle, stores: Mutex::default() }
     }
 
-    /// A new timestamp.
+    /// Returns a new timestamp from the TSO.
     pub(super) async fn timestamp(&self) -> Result<Timestamp, WatchError> {
         self.persist(&|reason| Stall::Coordinator { reason }, &|| self.cluster.timestamp()).await
     }
 
-    /// The stores with a peer of the regions that the rounds have asked since the last call.
+    /// Returns the stores that have a peer of a region which was read since the last call.
     pub(super) fn take_stores(&self) -> BTreeSet<StoreId> {
         std::mem::take(&mut self.stores.lock())
     }
 
-    /// The request for the changes between a point and a timestamp, without its keys.
+    /// Builds the request for the changes after the point `after`, up to the timestamp `at`. The key range is left
+    /// empty.
     pub(super) fn request(&self, after: &Point, at: Timestamp, pushed: Vec<Pushed>) -> ChangesRequest {
         ChangesRequest {
             after_ts: after.commit.0,
@@ -70,7 +75,7 @@ impl Pages {
         }
     }
 
-    /// The first page of a range. The versions of its first key are done up to `done`.
+    /// Reads the first page of `range`. The versions of the range's first key up to `done` are left out.
     pub(super) async fn page(
         &self,
         request: &ChangesRequest,
@@ -96,8 +101,8 @@ impl Pages {
                     let retry = upgrade.get_or_insert_with(|| Retry::until(&**host.executor(), PAUSES, deadline));
                     self.handle.set_stall(Some(stall("its leader's store is of a release without watches".to_owned())));
                     retry.pause_or(WatchError::NeedsUpgrade { key: range.start.clone() }).await?;
-                    // Such a store refuses `Changes` also when it has stopped leading. A request that it knows corrects
-                    // the route.
+                    // An old store refuses `Changes` as unknown even when it no longer leads the region. So send a
+                    // request that it knows: a "not leader" answer then corrects the cached route.
                     drop(self.cluster.call(&range.start, WaitsRequest {}).await);
                 }
                 answered => break answered?,
@@ -109,7 +114,8 @@ impl Pages {
         Ok((response, inside.or(beyond.map(|rest| (rest.start, Timestamp::ZERO)))))
     }
 
-    /// Adds the changes of some ranges to a round, from several regions at a time (W12).
+    /// Reads the changes of `ranges` into a round, from several regions at a time (W12). Stops early if the round will
+    /// be discarded anyway.
     pub(super) async fn fill(
         &self,
         round: Round,
@@ -129,7 +135,8 @@ impl Pages {
         Ok(round)
     }
 
-    /// Adds the changes of some versions to a round. The versions are sorted by key, and the round has no others (W15).
+    /// Reads the listed versions with their values into a round (W15). `versions` is sorted by key, and lists every
+    /// change that belongs into the round.
     pub(super) async fn fetch(
         &self,
         round: Round,
@@ -149,7 +156,7 @@ impl Pages {
         Ok(round.into_inner())
     }
 
-    /// The first region's part of a range, as far as the regions are known, and the rest of the range.
+    /// Splits a range at the end of its first region, according to the region cache. Returns both parts.
     async fn first_part(&self, range: &KeyRange) -> Result<(KeyRange, Option<KeyRange>), WatchError> {
         let stall = |reason| Stall::Unavailable { key: range.start.clone(), reason };
         let (region, own) = self.persist(&stall, &|| Box::pin(self.cluster.locate(&range.start))).await?;
@@ -169,7 +176,7 @@ impl Pages {
         loop {
             let request = {
                 let round = round.lock();
-                // The round would drop later changes, so the store need not send them.
+                // Ask only up to the round's present end. The round would drop later changes anyway.
                 let request = self.request(&round.from, round.until.commit, pushed.to_vec());
                 ChangesRequest { key_only: round.purpose == Purpose::Plan, versions: versions.to_vec(), ..request }
             };
@@ -182,7 +189,8 @@ impl Pages {
         }
     }
 
-    /// Repeats a request until it has an answer, or an error that will not pass.
+    /// Repeats a request until it succeeds or fails with a permanent error. Meanwhile the watch's status shows the
+    /// stall that `stall` makes from the last error.
     async fn persist<'a, T>(
         &self,
         stall: &(dyn Fn(String) -> Stall + Sync),
@@ -213,8 +221,10 @@ impl Pages {
     }
 }
 
-/// The stall that a request has named. It ends with the request, also if polls have overtaken that. The mark may stand
-/// still for long after it, and a server ends a stream whose reader seems to be cut off (W19).
+/// Clears the stall that a request has reported, when the request ends or is dropped because polls were faster.
+///
+/// The next batch would clear the stall too, but it may come much later. Meanwhile a server would end the stream,
+/// because it takes such a stall to mean that it is cut off from the cluster (W19).
 struct Named<'a> {
     handle: &'a WatchHandle,
     stall: Option<Stall>,
@@ -226,7 +236,8 @@ impl Drop for Named<'_> {
     }
 }
 
-/// A round may keep one change of a page. That change must not keep the buffer of the whole page.
+/// Copies a change out of its response. A round may keep only one change of a page, and that change must not keep the
+/// buffer of the whole page in memory.
 fn detached(change: Change) -> Change {
     let Change { key, value, previous_value, .. } = &change;
     Change {

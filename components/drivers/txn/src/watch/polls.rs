@@ -1,5 +1,9 @@
-//! One round of a watch (W12). Each store answers for its cover: its ranges under a valid leader lease. `Changes`
-//! requests read the gaps between the covers.
+//! Runs the *rounds* of a watch. A round collects the changes from the watch's position to its next resolved ts (W12).
+//!
+//! A round first sends one `Poll` request to each store that leads a part of the watched range. A store answers for its
+//! *cover*: the ranges for which it holds a valid leader lease. It takes the answer from its *journal*, a list in
+//! memory of the recent commits in watched ranges. The keys that no answer includes are *gaps*, and are read from their
+//! regions with `Changes` requests. *News* is a store's notice that the range has a new version.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -23,24 +27,25 @@ use super::stores::{Flying, Stores};
 use crate::error::WatchError;
 use crate::ranges::from_messages;
 
-/// The bounds of a round's [patience](Polls::patience).
+/// The bounds of the [timeout](Polls::patience) for the polls of a round.
 const MIN_PATIENCE: Duration = Duration::from_millis(50);
 const MAX_PATIENCE: Duration = Duration::from_millis(500);
 
-/// The rounds of one watch.
+/// Runs the rounds of one watch, and keeps what one round learns for the next.
 pub(super) struct Polls {
     pub(super) stores: Stores,
-    /// A round keeps the oldest changes of this size (W15).
+    /// The most bytes of changes in a round. A round that finds more keeps the oldest ones (W15).
     max_bytes: usize,
     host: Host<Mvcc>,
     range: KeyRange,
     options: WatchOptions,
     handle: WatchHandle,
-    /// Covers that span the range. While they stay, a round need not walk through 100,000 regions.
+    /// The last covers that together included the whole range. While the stores return the same covers, a round need
+    /// not check that again, which could mean a walk over 100,000 regions.
     spanning: Vec<Arc<KeySet>>,
-    /// The poll that has waited for news, for the round from this point.
+    /// The poll that `await_news` has sent, with its starting point and its store. The next round uses its answer.
     awaited: Option<(Point, StoreId, Flying)>,
-    /// A moving mean of the time that polls take.
+    /// A moving average of the time that the polls of a round take.
     usual: Duration,
 }
 
@@ -48,12 +53,13 @@ pub(super) struct Polls {
 struct Polling {
     from: Point,
     request: PollRequest,
-    /// The stores with a poll in `flying`.
+    /// The stores that have a poll in flight.
     asked: BTreeSet<StoreId>,
     flying: FuturesUnordered<BoxFuture<'static, (StoreId, Option<PollResponse>)>>,
-    /// Each store's last answer, with the keys for which it holds.
+    /// Each store's last answer, with the keys for which that answer is complete.
     answers: BTreeMap<StoreId, (Arc<KeySet>, PollResponse)>,
-    /// Whether a journal does not reach back to `from`. No poll can then end the round.
+    /// Whether a store cannot answer for all of its cover, as a rule because its journal does not reach back to `from`.
+    /// More polls would not help then, so the round needs `Changes`.
     is_behind: bool,
 }
 
@@ -85,13 +91,15 @@ impl Polls {
         }
     }
 
-    /// A round waits so long for the stores before it asks the regions. Then it polls again after each such time. With
-    /// a fixed time, slow or distant stores would get more work (W23).
+    /// Returns how long a round waits for the polls before it reads from the regions. After that, the round polls again
+    /// at this interval. The timeout adapts to the usual latency, because a fixed one would send extra requests to
+    /// exactly those stores that are slow or distant (W23).
     fn patience(&self) -> Duration {
         (2 * self.usual).clamp(MIN_PATIENCE, MAX_PATIENCE)
     }
 
-    /// Takes the time of polls that could answer from this moment on.
+    /// Adds a sample to the average time of polls. `since` is the earliest moment at which the polls could have
+    /// answered.
     fn note_time(&mut self, since: Instant) {
         self.usual = (3 * self.usual + self.host.now().since(since).min(MAX_PATIENCE)) / 4;
     }
@@ -107,8 +115,10 @@ impl Polls {
         }
     }
 
-    /// Waits until the range may have a version behind a point, and at most about until a moment. While one store leads
-    /// the whole range, the next round's poll waits there. That saves a call.
+    /// Waits until the range may have a version after `from`, or until about the moment `until`.
+    ///
+    /// While one store leads the whole range, the next round's poll is sent now, and waits for the version at that
+    /// store. This saves a separate `News` request.
     pub(super) async fn await_news(&mut self, from: &Point, pushed: Vec<Pushed>, until: Instant) {
         let done = from.whole();
         let has_news = self.stores.news(done) > done;
@@ -117,7 +127,8 @@ impl Polls {
             let mut poll = self.stores.poll(store, &PollRequest { wait_ms, ..self.request(from, pushed) });
             self.stores.begin_wait(until);
             let poll = match self.host.before(until + self.patience(), &mut poll).await {
-                // The round takes a slow poll over, and asks the regions if the store hangs.
+                // The poll is late. The next round continues to wait for it, and reads from the regions if the store
+                // hangs.
                 None => Some(poll),
                 Some(answer) => {
                     if self.host.now() >= until {
@@ -135,7 +146,8 @@ impl Polls {
         self.host.before(until, self.stores.await_news(done)).await;
     }
 
-    /// The changes behind a point. The stores wait a moment for the locks below `wanted`, unless that is zero.
+    /// Runs one round, and returns the changes after `from`. If `wanted` is not zero, the stores wait briefly for the
+    /// locks that keep their resolved ts below `wanted`.
     pub(super) async fn round(
         &mut self,
         pages: &Pages,
@@ -157,7 +169,8 @@ impl Polls {
         let has_waited = !polling.asked.is_empty();
         let is_spanned = host.before(began + self.patience(), self.poll_twice(&mut polling)).await.transpose()?;
         let filled = if is_spanned == Some(true) { None } else { self.fill(pages, &mut polling).await? };
-        // Polls that were too late have taken at least as long as the round.
+        // Polls that have timed out count with the duration of the round so far, so that the timeout grows. A poll that
+        // has waited for news and then answered says nothing about the latency.
         if is_spanned.is_none_or(|is_spanned| is_spanned && !has_waited) {
             self.note_time(began);
         }
@@ -169,9 +182,11 @@ impl Polls {
             .expect("the answers span the range"))
     }
 
-    /// The round with `Changes` for the keys without an answer. `None` if further polls have spanned the range first.
+    /// Completes the round with `Changes` requests for the gaps, and keeps polling meanwhile. Returns `None` if the
+    /// polls have answered for the whole range first.
     async fn fill(&mut self, pages: &Pages, polling: &mut Polling) -> Result<Option<Round>, WatchError> {
-        // A full answer would end the round after 1 MiB, and the next round would scan the gaps again.
+        // An answer that has hit its size limit is not used, and its keys count as a gap. It would end the round after
+        // 1 MiB, and each following round would scan the gaps again.
         let whole = || polling.answers.values().filter(|(_, answer)| answer.full.is_none());
         let mut gaps = KeySet::default();
         gaps.insert(&self.range);
@@ -188,15 +203,15 @@ impl Polls {
             };
             pages.fill(round, gaps.ranges().collect(), &pushed).await
         };
-        // `Changes` may hang at a dead leader, whose successor is in a cover already.
+        // `Changes` may hang at a dead leader while the new leader's store already answers polls. So both ways race.
         match select(pin!(filled), pin!(self.poll_on(polling))).await {
             Either::Left((round, _)) => round.map(Some),
             Either::Right((spanned, _)) => spanned.map(|()| None),
         }
     }
 
-    /// Polls the stores that have led the range, and all stores if a leader has moved. Returns whether the answers span
-    /// the range.
+    /// Polls the stores that led the range in the last round. If a gap remains, a leader has moved, so it polls all
+    /// stores once more. Returns whether the answers include the whole range.
     async fn poll_twice(&mut self, polling: &mut Polling) -> Result<bool, WatchError> {
         for wants_all in [false, true] {
             self.send(polling, wants_all);
@@ -208,7 +223,8 @@ impl Polls {
         Ok(false)
     }
 
-    /// Polls until the answers span the range.
+    /// Polls all stores again and again, until the answers include the whole range. Never completes if polls cannot
+    /// achieve that.
     async fn poll_on(&mut self, polling: &mut Polling) -> Result<(), WatchError> {
         let host = self.host.clone();
         while !polling.is_behind && !self.stores.is_blind() {
@@ -231,7 +247,8 @@ impl Polls {
         }
     }
 
-    /// Takes answers until they span the range, or no poll is left. Returns whether they span the range.
+    /// Receives answers until they include the whole range, or no poll is in flight. Returns whether they include the
+    /// whole range.
     async fn receive(&mut self, polling: &mut Polling) -> Result<bool, WatchError> {
         while let Some((store, answer)) = polling.flying.next().await {
             polling.asked.remove(&store);
@@ -243,6 +260,7 @@ impl Polls {
             self.handle.note_store(Some(store), answer.keeps_range_deletes);
             polling.is_behind |= !answer.behind.is_empty();
             let mut keys = self.stores.cover(store, &answer);
+            // The cover of a store of release 0.3 can outlast its leader leases, so its answer is not trusted (W12).
             if !answer.has_true_cover && !keys.is_empty() {
                 polling.is_behind = true;
                 continue;
@@ -250,7 +268,7 @@ impl Polls {
             from_messages(&answer.unsure)
                 .chain(from_messages(&answer.behind))
                 .for_each(|range| Arc::make_mut(&mut keys).remove(&range));
-            // The R of an answer without keys says nothing. An earlier answer of the store still holds.
+            // The resolved ts of an answer for no keys means nothing. An earlier answer of the store stays valid.
             if !keys.is_empty() {
                 polling.answers.insert(store, (keys, answer));
             }
@@ -262,7 +280,7 @@ impl Polls {
         Ok(false)
     }
 
-    /// Whether some sets span the range.
+    /// Returns whether the sets together include the whole range, and remembers them if they do.
     fn note_spanning(&mut self, sets: Vec<Arc<KeySet>>) -> bool {
         let is_among = |known: &Arc<KeySet>| sets.iter().any(|set| Arc::ptr_eq(set, known));
         let is_known = !self.spanning.is_empty() && self.spanning.iter().all(is_among);
@@ -273,7 +291,7 @@ impl Polls {
         is_spanned
     }
 
-    /// The round of some answers; `None` without any.
+    /// Merges answers into one round. Returns `None` if there is no answer.
     fn join(&self, from: Point, answers: impl Iterator<Item = (Arc<KeySet>, PollResponse)>) -> Option<Round> {
         let answers: Vec<PollResponse> = answers.map(|(_, answer)| answer).collect();
         let now = Timestamp(answers.iter().map(|answer| answer.closed_ts).max()?);
@@ -287,7 +305,7 @@ impl Polls {
     }
 }
 
-/// Whether each key of a range is in one of the sets. The walk ends at the first gap.
+/// Returns whether each key of the range `rest` is in one of the sets. The search stops at the first gap.
 fn spans(sets: &[Arc<KeySet>], mut rest: KeyRange) -> bool {
     loop {
         let first = |set: &Arc<KeySet>| set.within(&rest).next().filter(|part| part.start == rest.start);

@@ -1,4 +1,12 @@
-//! The reader of one watch: when it asks, and which batch follows.
+//! The main loop of a watch, called its *reader*: it decides when to send requests, and which batch comes next.
+//!
+//! The reader advances in *rounds*. A round collects the changes from the reader's position to the next resolved ts (a
+//! *mark*), and sorts them in memory. It begins when a store sends *news*, which is the notice of a new version, when
+//! the consumer requests a resolved ts, or after a pause. A reader that no store can send news is *blind*.
+//!
+//! If the backlog does not fit one round, the reader catches up in one of two ways (W15). A *plan* lists the oldest
+//! versions without their values, and later rounds fetch them piece by piece. A *window* is one scan that delivers all
+//! changes in key order.
 
 use std::time::Duration;
 
@@ -22,25 +30,30 @@ use super::stores::{Stores, common_moment};
 use crate::cluster::ClusterSession;
 use crate::error::WatchError;
 
-/// Without changes, a blind reader gives out a mark when the last batch is so old.
+/// A batch without changes is delivered at the latest when the last batch is this old. This matters for a blind reader,
+/// which holds such batches back because its rounds are frequent.
 const MARK_PERIOD: Duration = Duration::from_millis(500);
-/// The time from one round to the next while the reader is *blind*: no store can tell it of news.
+/// The shortest time between the beginnings of two idle rounds of a blind reader.
 const BLIND_PAUSE: Duration = Duration::from_millis(50);
-/// The longest time from one round to the next.
+/// The longest time between the beginnings of two rounds.
 const IDLE_PAUSE: Duration = Duration::from_millis(750);
-/// After a round with so many changes, the next one begins no sooner than this. Each round has a fixed cost.
+/// After a round with at least `BUSY_CHANGES` changes, the next round begins at least `BUSY_PERIOD` after that one
+/// began. Each round has a fixed cost, so a busy range is cheaper with fewer and larger rounds.
 const BUSY_CHANGES: usize = 16;
 const BUSY_PERIOD: Duration = Duration::from_millis(10);
-/// A round of more stores than this is *wide*. The next one begins no sooner than this time for each store (W23).
+/// After a round that has polled more than `FEW_STORES` stores, the next round begins at least `PERIOD_PER_STORE` for
+/// each store after that one began. This bounds the polls of a wide watch to 500 a second (W23).
 const FEW_STORES: usize = 3;
 const PERIOD_PER_STORE: Duration = Duration::from_millis(2);
-/// The bounds of the time from a try that a lock has stopped to the next try. It doubles.
+/// The bounds of the backoff between two tries that a lock has blocked. The backoff doubles with each try.
 const FIRST_BACKOFF: Duration = Duration::from_millis(2);
 const LAST_BACKOFF: Duration = Duration::from_millis(25);
-/// While a reader gives out a round, it keeps its history with a request so often.
+/// While the reader has no other requests to send, it sends an empty read at this interval. The read keeps GC away from
+/// the versions that the cursor needs.
 const HISTORY_PERIOD: Duration = Duration::from_millis(500);
-/// After a plan that was too small for its backlog, a reader waits for a loan: so many times as long as the plan has
-/// taken, within a bound. Slow clients may keep all loans.
+/// After a plan that was too small for the backlog, the reader waits for a memory permit before it makes the next plan.
+/// It waits at most `LOAN_WAIT_FACTOR` times as long as the last plan took, and at most `MAX_LOAN_WAIT`. The wait needs
+/// a bound, because slow clients may keep all permits.
 const LOAN_WAIT_FACTOR: u32 = 32;
 const MAX_LOAN_WAIT: Duration = Duration::from_secs(60);
 
@@ -51,38 +64,41 @@ pub(super) struct Reader {
     pages: Pages,
     polls: Polls,
     locks: Locks,
-    /// Behind the last batch, or further on if no change lies in between.
+    /// The position after the last batch, or a later position if no change lies in between.
     cursor: Cursor,
+    /// The changes of the last round that have not been delivered yet.
     ready: Option<Ready>,
-    /// `None` if the next round may begin at once.
+    /// The last round, which decides when the next one begins. `None` if the next round may begin at once.
     last: Option<Tried>,
     backoff: Duration,
+    /// From this moment on, a batch is delivered even if it has nothing new.
     mark_due: Instant,
-    /// Whether the last batch had no mark. The consumer may need one before it can use the changes.
+    /// Whether the last batch had no resolved ts. The consumer may need one before it can use those changes.
     owes_mark: bool,
     backlog: Option<Backlog>,
-    /// When a request has last kept the cursor's history.
+    /// When the reader has last sent a request that protects the cursor's versions from GC.
     history_kept: Instant,
-    /// How long the next plan waits for a loan.
+    /// How long the next plan waits for a memory permit.
     loan_wait: Duration,
 }
 
-/// The changes that a reader in the order of commits has listed, and has not read yet (W15).
+/// The changes that a plan has listed, and whose values have not been read yet (W15).
 struct Backlog {
     plan: Round,
-    /// So many changes fit a round, if they are like the last ones.
+    /// How many changes the next round fetches. The number fits a round if the changes are as large as the last ones.
     count: usize,
     _loan: Option<Loan>,
 }
 
-/// A round that has got as far as it could.
+/// A round that has read all that was available.
 struct Tried {
     began: Instant,
     ended: Instant,
-    /// The timestamp that it should have reached.
+    /// The resolved ts that the round was meant to reach.
     wanted: Timestamp,
-    /// The locks that have held it below `closed`.
+    /// The locks that have kept the round's resolved ts below `closed`.
     locks: Vec<LockInfo>,
+    /// The resolved ts that the round could have reached without locks.
     closed: Timestamp,
     is_busy: bool,
 }
@@ -95,7 +111,7 @@ impl Reader {
         options: WatchOptions,
         handle: WatchHandle,
     ) -> Self {
-        // A watch is no traffic, so quiet regions still merge (T6).
+        // Background requests do not count as load, so idle regions still merge while they are watched (T6).
         let background = cluster.in_background();
         Self {
             pages: Pages::new(&background, options.clone(), handle.clone()),
@@ -133,8 +149,9 @@ impl Reader {
 
     fn is_worth_giving(&self, batch: &Batch) -> bool {
         let is_wanted = self.handle.wanted() > self.handle.status().resolved.unwrap_or_default();
-        // A wish for a mark that was kept back begins no round. So only a blind reader keeps marks back: its next round
-        // comes soon.
+        // Only a blind reader holds an empty batch with a new resolved ts back. If the consumer later requests that
+        // resolved ts, no round begins, because the reader has already reached it. The consumer then waits for the next
+        // regular round, and only a blind reader begins that soon.
         let is_awaited = batch.resolved.is_some() && (is_wanted || self.owes_mark || !self.polls.stores.is_blind());
         !batch.changes.is_empty() || is_awaited || self.cluster.host().now() >= self.mark_due
     }
@@ -148,14 +165,14 @@ impl Reader {
     }
 
     fn give(&mut self, mut ready: Ready) -> Result<Batch, WatchError> {
-        // W14: a slow consumer can take longer than a life time for one round.
+        // A slow consumer can take longer than `gc.life-time` for the batches of one round (W14).
         self.keep_history();
         let (changes, point) = ready.next(self.options.limits.batch_bytes);
         self.ready = Some(ready).filter(|ready| !ready.is_empty());
         self.advance(Position::At(point), changes, Order::Commit)
     }
 
-    /// Moves the cursor behind some changes.
+    /// Checks `changes`, moves the cursor to the position `to` after them, and returns their batch.
     fn advance(&mut self, to: Position, changes: Vec<proto::txn::Change>, order: Order) -> Result<Batch, WatchError> {
         check_batch(&self.cursor.range, &self.cursor.position, &to, &changes)?;
         let from = std::mem::replace(&mut self.cursor.position, to);
@@ -171,7 +188,8 @@ impl Reader {
         })
     }
 
-    /// Runs one round when it is due, or begins a window.
+    /// Waits until a round is due, and runs it. Afterwards its changes are ready, or a window has begun, unless the
+    /// round has made no progress.
     async fn follow(&mut self, from: Point) -> Result<(), WatchError> {
         let done = from.whole();
         self.wait(&from).await;
@@ -203,7 +221,7 @@ impl Reader {
         Ok(())
     }
 
-    /// The next changes: from the stores' journals, or else by a plan.
+    /// Returns the next changes. They come from a normal round, or through a plan if the backlog is too large for that.
     async fn round(&mut self, from: &Point, wanted: Timestamp) -> Result<Round, WatchError> {
         let pushed = self.locks.pushed();
         let max_bytes = self.options.limits.catch_up_bytes;
@@ -217,7 +235,7 @@ impl Reader {
                 }
                 let now = round.now;
                 let count = round.fitting_count();
-                // Before the plan takes its memory.
+                // Free the round's memory before the plan allocates its own.
                 drop(round);
                 let loan = self.borrow(loan_wait).await;
                 let began = self.cluster.host().now();
@@ -240,7 +258,8 @@ impl Reader {
         Ok(round)
     }
 
-    /// Each plan costs a scan of the range, so small plans would make the cost grow with the square (W18).
+    /// Waits at most `wait` for a memory permit, which allows a large plan. Each plan costs a scan of the range, so
+    /// with small plans the cost of a catch-up would grow with the square of its size (W18).
     async fn borrow(&mut self, wait: Duration) -> Option<Loan> {
         let deadline = self.cluster.host().now() + wait;
         loop {
@@ -253,7 +272,7 @@ impl Reader {
         }
     }
 
-    /// Waits until a round is due. The watch has all changes up to `from`.
+    /// Waits until the next round is due. The watch has delivered all changes up to `from`.
     async fn wait(&mut self, from: &Point) {
         let done = from.whole();
         let Some(Tried { began, ended, wanted, locks, closed, is_busy }) = self.last.take() else { return };
@@ -271,14 +290,16 @@ impl Reader {
             let blind_pause = (4 * ended.since(began)).clamp(BLIND_PAUSE, IDLE_PAUSE);
             let next =
                 if self.polls.stores.is_blind() { began + blind_pause } else { common_moment(began + IDLE_PAUSE) };
-            // First: a poll that has left would be read in vain.
+            // Check before `await_news` starts. It may send a poll, which the store would serve although nobody takes
+            // its answer.
             if self.handle.wanted() <= done {
                 unless(self.handle.wanted_above(done), self.polls.await_news(from, self.locks.pushed(), next)).await;
             }
         }
     }
 
-    /// Keeps the tries that a lock stops apart. A try that has waited for the lock itself needs no pause.
+    /// Sleeps between two tries that a lock has blocked. The backoff counts from the beginning of the last try, so a
+    /// try that has already waited for the lock at the store needs no further pause.
     async fn back_off(&mut self, began: Instant) {
         let host = self.cluster.host();
         let next = began + self.backoff;
@@ -288,7 +309,7 @@ impl Reader {
         }
     }
 
-    /// Reads the next page of a window or of the snapshot.
+    /// Reads the next page of a window or of the initial snapshot. Returns `None` if a lock is in the way.
     async fn scan(&mut self, scan: Scan) -> Result<Option<Batch>, WatchError> {
         let began = self.cluster.host().now();
         let request = ChangesRequest {
@@ -298,7 +319,8 @@ impl Reader {
         };
         let rest = KeyRange::new(scan.next_key.clone(), self.cursor.range.end.clone());
         let (response, next) = self.pages.page(&request, &rest, scan.next_key_done).await?;
-        // W15: earlier keys are out already, so a lock cannot lower the scan's end.
+        // A lock cannot lower the scan's end, because the earlier keys were already delivered up to that end. So the
+        // scan must wait until the lock is resolved or pushed (W15).
         if response.resolved_ts < scan.until.0 && !planted!("window-lowered") {
             let has_moved = self.locks.clear(response.locks, scan.until).await;
             if !has_moved {
@@ -318,7 +340,7 @@ impl Reader {
     }
 }
 
-/// The least time from the beginning of a round to that of the next one.
+/// Returns the least time from the beginning of a round to the beginning of the next one, if there is such a limit.
 fn least_period(is_busy: bool, stores: usize) -> Option<Duration> {
     let wide = (stores > FEW_STORES).then(|| PERIOD_PER_STORE * stores as u32);
     wide.max(is_busy.then_some(BUSY_PERIOD))

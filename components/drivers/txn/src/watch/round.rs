@@ -1,5 +1,9 @@
-//! Puts the answers of one round into the order of commits, within a bound (W12, W15), and cuts the result into batches
-//! (W13).
+//! The buffer of one *round* of a watch. A round collects the changes from the watch's position to its next resolved ts
+//! (a *mark*), out of the answers of many stores or regions.
+//!
+//! The buffer sorts the changes by their *point*, which is (commit timestamp, key), and keeps the oldest ones that fit
+//! its memory (W12). Afterwards it cuts them into batches (W13). A watch that is far behind first makes a *plan*: a
+//! round that keeps only the points, without values. Later rounds then fetch the values (W15).
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,37 +14,38 @@ use types::Timestamp;
 
 use super::cursor::{Keys, Point};
 
-/// The memory of a point in a plan, beside its key.
+/// The memory that one point of a plan takes in addition to its key.
 const POINT_BYTES: usize = 64;
 
 /// What a round is for (W15).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// It follows the present. A scan that finds more than the round's bound is given up.
+    /// The round reads the latest changes. If its scan finds more than fit the round's memory, the scan is abandoned.
     Follow,
-    /// It lists the points of a backlog.
+    /// The round is a plan: it lists the points of a backlog.
     Plan,
-    /// It reads the changes at the first points of a plan.
+    /// The round reads the changes at the first remaining points of a plan.
     Fetch,
 }
 
-/// The answers of a round so far. All start at the reader's one position.
+/// The answers that a round has received so far. All its requests start at the same point, `from`.
 pub(super) struct Round {
     pub(super) from: Point,
-    /// Each answer is complete up to this point. No change above it is kept.
+    /// The end of the round: all answers are complete up to this point. Later changes are dropped.
     pub(super) until: Point,
-    /// The largest timestamp at which an answer is closed.
+    /// The largest timestamp at which a store has read for this round. Without locks and size limits, the round would
+    /// end there.
     pub(super) now: Timestamp,
-    /// Whether the round's own bound has lowered `until`.
+    /// Whether `until` was lowered because the changes did not fit the round's memory.
     pub(super) is_cut: bool,
-    /// Whether its scan was given up for that, so that its answers do not span the range.
+    /// Whether the scan was stopped for that lack of memory. The answers then do not include the whole range.
     pub(super) is_abandoned: bool,
-    /// Whether any bound has, so that more changes are ready.
+    /// Whether the size limit of the round or of an answer has lowered `until`. More changes are then ready to be read.
     pub(super) has_more: bool,
-    /// Some locks that hold the answers back. Those of the lowest answer come first.
+    /// Some of the locks that keep the resolved ts down. Those of the answer with the lowest resolved ts come first.
     pub(super) locks: Vec<LockInfo>,
     pub(super) purpose: Purpose,
-    /// A plan has only the points.
+    /// The changes, by their points. In a plan, all values of this map are `None`.
     changes: BTreeMap<Point, Option<Box<Change>>>,
     pub(super) bytes: usize,
     max_bytes: usize,
@@ -68,13 +73,15 @@ impl Round {
         Self { purpose: Purpose::Plan, ..Self::new(from, now, max_bytes) }
     }
 
-    /// The round for at most `count` points of this plan behind `from`, and their versions, sorted by key.
+    /// Prepares the next round from this plan. Returns an empty round for at most `count` points after `from`, and the
+    /// versions that this round must read, sorted by key.
     pub(super) fn fetch(&mut self, from: Point, count: usize, max_bytes: usize) -> (Self, Vec<Position>) {
         while let Some(done) = self.changes.first_entry().filter(|first| *first.key() <= from) {
             done.remove();
         }
         let last = self.changes.keys().nth(count - 1).filter(|_| self.changes.len() > count);
-        // Before the reads: the round would drop the values of a divided commit timestamp, and read them again.
+        // End the round at a whole commit timestamp before anything is read. Otherwise `take` would drop the values of
+        // the incomplete last timestamp, and the next round would read them again.
         let until = self.undivided(&from, last.unwrap_or(&self.until));
         let version = |point: &Point| Some(Position { commit_ts: point.commit.0, key: point.key()? });
         let mut versions: Vec<Position> =
@@ -84,20 +91,22 @@ impl Round {
         (Self { until, has_more: true, purpose: Purpose::Fetch, ..Self::new(from, self.now, max_bytes) }, versions)
     }
 
-    /// How many changes of this round's mean size fill three quarters of its bound.
+    /// Returns how many changes of this round's average size fill three quarters of its memory; at least one.
     pub(super) fn fitting_count(&self) -> usize {
         (self.changes.len() * (self.max_bytes / 4 * 3) / self.bytes.max(1)).max(1)
     }
 
-    /// Whether the reader will drop the round: it has no progress, or a plan or a window will replace it.
+    /// Returns whether the reader will discard this round. It does so if the round makes no progress, or has overflowed
+    /// and will be replaced by a plan or by a scan in key order.
     pub(super) fn is_in_vain(&self) -> bool {
         !self.has_progress() || self.is_cut && self.purpose == Purpose::Follow
     }
 
-    /// Takes an answer that is complete up to a point, for its own keys. Answers may overlap.
+    /// Adds an answer that has all changes of its own keys up to `until`. The keys of two answers may overlap.
     pub(super) fn add(&mut self, until: Point, changes: impl IntoIterator<Item = Change>, locks: Vec<LockInfo>) {
-        // The answers know which locks are pushed. By their own timestamps, pushed locks would crowd out the lock that
-        // holds the round.
+        // Order the locks by the resolved ts of their answers, and not by their own timestamps. An old lock whose
+        // transaction was pushed to a later commit timestamp blocks little, but many of them would displace the lock
+        // that really blocks the round (W7).
         let place = if until < self.until { 0 } else { self.locks.len() };
         self.locks.splice(place..place, locks);
         self.locks.truncate(MAX_HOLDERS);
@@ -123,12 +132,12 @@ impl Round {
         self.changes.len()
     }
 
-    /// Whether the round can still move the watch.
+    /// Returns whether the round still ends after the watch's position.
     pub(super) fn has_progress(&self) -> bool {
         self.until > self.from
     }
 
-    /// The changes in their order. The answers must span the watch's range.
+    /// Takes the sorted changes out of the round. The answers must include the watch's whole range.
     pub(super) fn take(&mut self) -> Ready {
         assert!(!self.is_abandoned, "W12: a round with a gap is never given out");
         self.lower(self.undivided(&self.from, &self.until));
@@ -139,7 +148,8 @@ impl Round {
         }
     }
 
-    /// The end of a round that has room up to `until`. A commit timestamp is divided only if it does not fit by itself.
+    /// Returns where a round should end that could reach `until`: after the last whole commit timestamp. The changes of
+    /// one commit timestamp are divided between rounds only if they alone do not fit a round.
     fn undivided(&self, from: &Point, until: &Point) -> Point {
         let mark = Point::mark(until.whole());
         let has_whole = mark > *from && self.changes.keys().next().is_some_and(|first| *first < mark);
@@ -161,7 +171,7 @@ fn weight(point: &Point, change: Option<&Change>) -> usize {
     change.map_or_else(|| POINT_BYTES + point.key().map_or(0, |key| key.len()), change_bytes)
 }
 
-/// The changes of a round that are not given out yet.
+/// The changes of a finished round that have not been delivered yet.
 pub(super) struct Ready {
     changes: VecDeque<Change>,
     until: Point,
@@ -172,7 +182,8 @@ impl Ready {
         self.changes.is_empty()
     }
 
-    /// The changes of the next batch, and the point behind them. The batch ends at a mark if it can.
+    /// Removes the changes of the next batch, and returns them with the point after them. The batch ends after a whole
+    /// commit timestamp, unless its first timestamp alone is larger than `max_bytes`.
     pub(super) fn next(&mut self, max_bytes: usize) -> (Vec<Change>, Point) {
         let mut bytes = 0;
         let is_full = |change: &Change| {
@@ -194,7 +205,8 @@ impl Ready {
 mod tests {
     use super::*;
 
-    /// W7: many old transactions are pushed to 900, and the lock of a dead client holds another store at 500.
+    /// Many old transactions were pushed to 900, and the lock of a dead client keeps another store at 500. The round
+    /// must keep that lock, or it is never resolved (W7).
     #[test]
     fn pushed_locks_do_not_hide_the_lock_that_holds_a_round() {
         let lock =

@@ -1,9 +1,10 @@
-//! A shared memory budget for watch catch-ups, in permits of 32 MiB (W18). A permit is called a *loan*.
+//! A shared memory budget for watches that catch up, in permits of 32 MiB (W18). A watch that is far behind needs the
+//! memory for its *plan*: the list of versions that it must read.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The size of a loan, and of the plans of a reader that needs none (W15).
+/// The size of a memory permit. It is also the default size of a plan, for watches that use no shared budget (W15).
 pub(super) const CATCH_UP_BYTES: usize = 32 << 20;
 
 /// A shared memory budget for watch catch-ups, in permits of 32 MiB. Clones share the budget.
@@ -11,7 +12,7 @@ pub(super) const CATCH_UP_BYTES: usize = 32 << 20;
 #[derive(Clone, Debug, Default)]
 pub struct Spare {
     free: Arc<AtomicUsize>,
-    /// The permits that this [account](Self::account) holds.
+    /// The number of permits that this [account](Self::account) holds.
     lent: Arc<AtomicUsize>,
 }
 
@@ -19,12 +20,12 @@ pub struct Spare {
 pub(super) struct Loan(Spare);
 
 impl Spare {
-    /// A budget of `bytes`, with at least one permit.
+    /// Returns a budget of `bytes`, with at least one permit.
     pub fn new(bytes: usize) -> Self {
         Self { free: Arc::new((bytes / CATCH_UP_BYTES).max(1).into()), lent: Arc::default() }
     }
 
-    /// A handle to the same budget that counts the permits of one borrower.
+    /// Returns a handle to the same budget, which separately counts the permits taken through it.
     #[must_use]
     pub fn account(&self) -> Self {
         Self { free: Arc::clone(&self.free), lent: Arc::default() }

@@ -1,5 +1,10 @@
-//! The stores with a replica of a watch's range: which ones there are, their covers (the ranges under a valid leader
-//! lease), and their news.
+//! What a watch knows about the stores that have a replica of its range: which stores there are, whether they answer,
+//! and their *covers*. A store's cover is the set of ranges for which it holds a valid leader lease.
+//!
+//! A watch sends two kinds of requests to a store. `News` is a long poll that returns when the range has a new version,
+//! and only tells that version's timestamp. `Poll` returns the changes within the store's cover. Both *subscribe* the
+//! range: the store then records the range's commits in its *journal*, a list in memory. A *round* is the set of
+//! requests that moves the watch to its next resolved ts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,24 +21,27 @@ use types::{Instant, KeyRange, KeySet, StoreId, Timestamp, planted};
 use crate::cluster::ClusterSession;
 use crate::ranges::from_messages;
 
-/// How long a store waits for news.
+/// The longest time for which a `News` request waits at the store.
 const NEWS_WAIT: Duration = Duration::from_secs(1);
-/// The distance of the moments at which idle watches make their calls.
+/// Idle watches time their requests to multiples of this interval, so that the requests can be batched.
 const COMMON_STEP_NANOS: u64 = 50_000_000;
-/// The timeout of a call to a store, with that wait.
+/// The timeout of a request to a store, including the wait for news.
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// The opening of a watch waits at most so long for its subscriptions. A range that begins later costs one scan.
+/// The longest time for which the opening of a watch waits for its subscriptions. A store that is subscribed later only
+/// costs one scan of its part.
 const SUBSCRIBE_TIMEOUT: Duration = Duration::from_millis(200);
-/// How often each store is asked for the other stores. A new follower then has a journal before it leads.
+/// How often each store is asked for its list of the stores that have the range. A new follower is thus found and
+/// subscribed, and has a journal before it becomes the leader.
 const LISTING_PERIOD: Duration = Duration::from_secs(30);
-/// The pause after a store has failed, and the time after which such a store is forgotten.
+/// The pause before the next `News` to a store that has failed.
 const DOWN_PAUSE: Duration = Duration::from_millis(250);
+/// A store that has failed for this long is forgotten.
 const MAX_DOWN: Duration = Duration::from_secs(60);
 
-/// A store, whether it was asked for the other stores, and its answer.
+/// The outcome of a `News` request: the store, whether the request was for its list of stores, and the answer, if any.
 type Heard = (StoreId, bool, Option<NewsResponse>);
 
-/// A poll on its way. It gives `None` if the store has failed.
+/// A poll in flight. Its result is `None` if the store has failed.
 pub(super) type Flying = BoxFuture<'static, Option<PollResponse>>;
 
 /// What one watch knows of the stores.
@@ -41,31 +49,36 @@ pub(super) struct Stores {
     cluster: ClusterSession,
     range: KeyRange,
     stores: BTreeMap<StoreId, Store>,
-    /// The largest timestamp that a store has named as news.
+    /// The largest timestamp of a new version that any store has reported.
     news: Timestamp,
-    /// Whether the last round has needed `Changes`. Any store may then lead a part of the range.
+    /// Whether the polls of the last round have left gaps, which were read region by region. Any store may then lead a
+    /// part of the range.
     has_gaps: bool,
-    /// The store that has answered for the whole range in the last round, if its polls can wait. It gets no `News`.
+    /// The store that alone has answered for the whole range in the last round, if it supports polls that wait for
+    /// news. Its poll then replaces the `News` request.
     sole: Option<StoreId>,
-    /// Until this moment a poll may still wait whose reader has gone on. Each wish of a consumer would add such a poll.
+    /// Until this moment, an abandoned poll may still be waiting at the sole store, and no further waiting poll is
+    /// sent. The reader abandons such a poll whenever its consumer requests a resolved ts, so they could pile up.
     poll_waits_until: Instant,
-    /// Has at most one answer of each store.
+    /// Carries the outcomes of `News` requests. The channel has at most one for each store, so it needs no bound.
     sender: mpsc::UnboundedSender<Heard>,
     heard: mpsc::UnboundedReceiver<Heard>,
 }
 
 #[derive(Default)]
 struct Store {
-    /// The store's cover within the range, and the token of the answer that it comes from.
+    /// The store's cover within the watched range.
     cover: Arc<KeySet>,
+    /// Identifies that state of the cover. The next poll sends the token, and gets only the cover's changes since then.
     token: Bytes,
-    /// Whether the store has answered for some keys in the last round. The other stores are only kept subscribed.
+    /// Whether the store has answered for some keys in the last round. Other stores get only enough requests to stay
+    /// subscribed.
     is_leading: bool,
-    /// Whether a `News` is on its way.
+    /// Whether a `News` request to the store is in flight.
     is_asked: bool,
     next_question: Instant,
     next_listing: Instant,
-    /// Since when each `News` has failed. Such a store is not polled, so no round waits for it.
+    /// Since when all `News` requests to the store have failed. Such a store is not polled, so no round waits for it.
     down_since: Option<Instant>,
 }
 
@@ -91,8 +104,8 @@ impl Stores {
         }
     }
 
-    /// Subscribes the range at the stores that can be found quickly. Their journals then reach back to each later
-    /// timestamp.
+    /// Subscribes the range at the stores that can be found quickly. Their journals are then complete from any
+    /// timestamp that is taken afterwards.
     pub(super) async fn subscribe(&mut self) {
         let host = self.cluster.host().clone();
         let subscribed = async {
@@ -113,13 +126,13 @@ impl Stores {
         }
     }
 
-    /// Whether no store can tell of news.
+    /// Returns whether no known store answers, so that the watch gets no news.
     pub(super) fn is_blind(&self) -> bool {
         self.stores.values().all(|store| store.down_since.is_some())
     }
 
-    /// The largest timestamp at which a store may have a version, as far as the stores have answered. Asks them for
-    /// more.
+    /// Returns the largest timestamp of a new version that the stores have reported so far. Also sends the `News`
+    /// requests that are due, for versions above `done`.
     pub(super) fn news(&mut self, done: Timestamp) -> Timestamp {
         while self.hear().now_or_never().is_some() {}
         let now = self.cluster.host().now();
@@ -129,7 +142,7 @@ impl Stores {
         self.news
     }
 
-    /// Waits until a store may have a version above a timestamp, or until a store fails that should have told of it.
+    /// Waits until a store reports a version above `done`, or until a store fails that should have reported it.
     pub(super) async fn await_news(&mut self, done: Timestamp) {
         let was_blind = self.is_blind();
         let has_lost = |store: &Store| store.is_leading && store.down_since.is_some();
@@ -138,7 +151,7 @@ impl Stores {
         }
     }
 
-    /// The store whose poll can take the place of `News`.
+    /// Returns the store that leads the whole range, if a waiting poll may be sent to it instead of `News`.
     pub(super) fn sole(&self) -> Option<StoreId> {
         self.sole.filter(|id| self.is_up(*id) && self.cluster.host().now() >= self.poll_waits_until)
     }
@@ -147,12 +160,13 @@ impl Stores {
         self.stores.get(&id).is_some_and(|store| store.down_since.is_none())
     }
 
-    /// A poll leaves that waits until a moment.
+    /// Records that a poll was sent which waits for news until the moment `until`.
     pub(super) fn begin_wait(&mut self, until: Instant) {
         self.poll_waits_until = until;
     }
 
-    /// Takes the outcome of a poll that has waited. After a failure, `News` finds out whether the store is down.
+    /// Records the outcome of a poll that has waited for news. After a failure the watch goes back to `News` requests,
+    /// which find out whether the store is down.
     pub(super) fn end_wait(&mut self, answer: Option<&PollResponse>) {
         self.poll_waits_until = Instant::ORIGIN;
         match answer.and_then(|answer| answer.wanted_ts) {
@@ -161,33 +175,36 @@ impl Stores {
         }
     }
 
-    /// Takes the outcome of a round.
+    /// Records which stores have answered in a round, and whether their answers have left gaps.
     pub(super) fn note_round(&mut self, has_answered: impl Fn(StoreId) -> bool, has_gaps: bool, sole: Option<StoreId>) {
         self.has_gaps = has_gaps;
         self.sole = sole;
         self.stores.iter_mut().for_each(|(id, store)| store.is_leading = has_answered(*id));
     }
 
-    /// How many stores have led a part of the range in the last round.
+    /// Returns how many stores have led a part of the range in the last round.
     pub(super) fn leading(&self) -> usize {
         self.stores.values().filter(|store| store.is_leading).count()
     }
 
-    /// The stores that answer: all, or only those that have led a part of the range in the last round.
+    /// Returns the stores to poll: all that are up, or only those of them that have led a part of the range in the last
+    /// round.
     pub(super) fn to_poll(&self, wants_all: bool) -> Vec<StoreId> {
         let stores =
             self.stores.iter().filter(|(_, store)| store.down_since.is_none() && (wants_all || store.is_leading));
         stores.map(|(id, _)| *id).collect()
     }
 
-    /// Polls a store. Its answer must go to [`cover`](Self::cover), or be dropped, before the next poll of this store.
+    /// Polls a store. Before the next poll of this store, the answer must be passed to [`cover`](Self::cover) or
+    /// dropped, because it has only the changes of the cover since the present token.
     pub(super) fn poll(&self, id: StoreId, request: &PollRequest) -> Flying {
         let KeyRange { start: start_key, end: end_key } = self.range.clone();
         let token = self.stores[&id].token.clone();
         self.call(id, PollRequest { start_key, end_key, token, ..request.clone() })
     }
 
-    /// The store's cover after an answer. It stays the same `Arc` while the cover does not change.
+    /// Applies an answer's changes to the store's cover, and returns the cover. An unchanged cover stays the same
+    /// `Arc`, so callers can compare pointers.
     pub(super) fn cover(&mut self, id: StoreId, answer: &PollResponse) -> Arc<KeySet> {
         let store = self.stores.get_mut(&id).expect("no store is forgotten during a round");
         store.token = answer.token.clone();
@@ -199,7 +216,7 @@ impl Stores {
         Arc::clone(&store.cover)
     }
 
-    /// Sends `News` to each chosen store that has none.
+    /// Sends `News` to each chosen store that has no such request in flight, and is not pausing after a failure.
     fn ask(&mut self, done: Timestamp, is_chosen: impl Fn(&Store) -> bool) {
         let now = self.cluster.host().now();
         let is_due = |store: &Store| !store.is_asked && store.next_question <= now && is_chosen(store);
@@ -216,13 +233,13 @@ impl Stores {
             };
             let answer = self.call(id, request);
             let sender = self.sender.clone();
-            // A task, because the consumer may rest for longer than the call's timeout. A watch that has ended needs no
-            // answer.
+            // The request runs as a task, because the consumer may leave the watch unpolled for longer than the
+            // request's timeout. The send fails only if the watch has ended.
             self.cluster.host().spawn(async move { drop(sender.unbounded_send((id, is_listing, answer.await))) });
         }
     }
 
-    /// Takes the next answer to a `News`.
+    /// Waits for the next outcome of a `News` request, and records it.
     async fn hear(&mut self) {
         let (id, is_listing, answer) = self.heard.next().await.expect("this value has a sender");
         let now = self.cluster.host().now();
@@ -247,15 +264,16 @@ impl Stores {
         }
     }
 
-    /// One try. A store that fails only costs speed, because `Changes` fills its part.
+    /// Sends a request to a store, without retries. A failure only costs time, because the watch then reads the store's
+    /// part from the regions.
     fn call<C: Command>(&self, store: StoreId, request: C) -> BoxFuture<'static, Option<C::Response>> {
         let host = self.cluster.host().clone();
         Box::pin(async move { C::response(host.call_store(store, request.into(), host.now() + TIMEOUT).await.ok()?) })
     }
 }
 
-/// A moment shortly before `latest` that other watches choose too. Their calls then share frames, and questions to the
-/// oracle.
+/// Rounds `latest` down to a moment that other watches choose too. Their requests then share network frames, and the
+/// stores' requests to the TSO.
 pub(super) fn common_moment(latest: Instant) -> Instant {
     Instant(latest.0 - latest.0 % COMMON_STEP_NANOS)
 }

@@ -1,4 +1,5 @@
-//! A watch as a stream: its opening, and the batch that it repeats while its reader waits.
+//! A watch as a `Stream` of batches. This file opens a watch, and repeats an empty batch each second (the *beat*) while
+//! the reader, which fetches the changes, has nothing to deliver.
 
 use std::fmt;
 use std::pin::Pin;
@@ -22,25 +23,27 @@ use super::stores::Stores;
 use crate::client::Client;
 use crate::error::WatchError;
 
-/// A consumer waits at most so long for a batch.
+/// The longest time for which a consumer waits for a batch.
 const BEAT: Duration = Duration::from_secs(1);
 
-/// A [`Watch`](super::Watch) that decodes nothing.
+/// A [`Watch`](super::Watch) whose keys and values are plain bytes.
 #[must_use = "a watch does nothing until it is read"]
 pub struct ByteWatch {
-    /// `None` after the end.
+    /// The batches of the reader. `None` after the watch has ended.
     batches: Option<BoxStream<'static, Result<Batch, WatchError>>>,
     host: Host<Mvcc>,
     handle: WatchHandle,
     start: Timestamp,
     renewal: Option<Renewal>,
-    /// The last batch without its changes. `None` while the start lies in the future: no cursor may lie there.
+    /// The last batch without its changes, which the beat repeats. `None` while the watch's start lies in the future,
+    /// because a cursor must never lie in the future.
     repeat: Option<Batch>,
     beat: Option<BoxFuture<'static, ()>>,
 }
 
 impl Client {
-    /// Opens a watch of a range. The watch's start is fixed when this returns. Its cursors name `cluster`.
+    /// Opens a watch of a range. The watch's start is fixed when the future completes. `cluster` is this cluster's id,
+    /// which goes into the cursors.
     ///
     /// The client's timeout bounds the opening, and the wait for the upgrade of a store. All other waits of a watch
     /// have no end.
@@ -57,7 +60,7 @@ impl Client {
         Box::pin(self.open_watch(cluster, range, start, options))
     }
 
-    /// A range with its bounds moved out to the borders of regions, as far as these are known.
+    /// Widens a range to the borders of the regions that it touches, according to the region cache.
     ///
     /// # Errors
     /// `Failed` when a region is not found within the timeout.
@@ -83,7 +86,8 @@ impl Client {
             Start::Resume(cursor) if cursor.birth != named_birth => {
                 return Err(WatchError::OtherCluster { cursor: cursor.cluster, cluster });
             }
-            // Another cluster has given such a timestamp. A small number stands for the whole history.
+            // A timestamp from before this cluster's first one (its birth) comes from another cluster (W21). The
+            // exception is a small number without a physical part, which asks for the whole history.
             Start::After(after) if *after < birth && after.physical_ms() > 0 => {
                 return Err(WatchError::HistoryGone { oldest: birth });
             }
@@ -94,13 +98,15 @@ impl Client {
         if !options.slow {
             stores.subscribe().await;
         }
-        // After the subscriptions: the journals then reach back to a new start, and the watch scans nothing.
+        // Take the start timestamp after subscribing. The stores' lists of recent commits then reach back to the start,
+        // and the watch needs no scan.
         let now = self.timestamp().await?;
         let position = match start {
             Start::Now => Position::At(Point::mark(now)),
             Start::Snapshot => Position::Scanning(Scan::snapshot(&range, now)),
             Start::After(timestamp) => Position::At(Point::mark(timestamp)),
-            // W1: the reads of a resumed window would close the range ahead of the oracle.
+            // A resumed scan would read at the cursor's timestamp, and so declare the range complete up to a time that
+            // the TSO has not reached. A later commit could then get a timestamp below that (W1).
             Start::Resume(cursor) if cursor.position.newest() > now => {
                 return Err(WatchError::invalid(FROM_THE_FUTURE));
             }
@@ -150,7 +156,7 @@ fn check(cluster: ClusterId, range: &KeyRange, start: &Start) -> Result<(), Watc
     Err(WatchError::Invalid { reason })
 }
 
-/// A batch without changes at a cursor.
+/// Returns a batch without changes at a cursor.
 fn empty(cursor: &Cursor, resolved: Option<Timestamp>) -> Batch {
     let scan = if let Position::Scanning(scan) = &cursor.position { Some(scan) } else { None };
     Batch {
@@ -165,28 +171,29 @@ fn empty(cursor: &Cursor, resolved: Option<Timestamp>) -> Batch {
 }
 
 impl ByteWatch {
-    /// The next batch; `None` after an error. A future that is dropped loses no batch.
+    /// Returns the next batch, or `None` after an error. Dropping the future loses no batch.
     pub async fn next(&mut self) -> Option<Result<Batch, WatchError>> {
         StreamExt::next(self).await
     }
 
-    /// The watch shows the changes above this timestamp. With `Start::Now` and `Start::Snapshot` it is a new one.
+    /// Returns the timestamp above which the watch shows changes. With `Start::Now` and `Start::Snapshot`, it was taken
+    /// when the watch was opened.
     pub fn start(&self) -> Timestamp {
         self.start
     }
 
-    /// The cursor of the last batch, or before the first batch that of the start. `None` while the start lies in the
-    /// future.
+    /// Returns the cursor of the last batch, or before the first batch the cursor of the start. Returns `None` while
+    /// the start lies in the future.
     pub fn cursor(&self) -> Option<&Cursor> {
         self.repeat.as_ref().map(|last| &last.cursor)
     }
 
-    /// For other tasks: the watch's status, and marks on demand.
+    /// Returns a handle, with which other tasks can see the watch's status and request a resolved timestamp.
     pub fn handle(&self) -> WatchHandle {
         self.handle.clone()
     }
 
-    /// The last batch again, when a second has passed.
+    /// Returns the last batch again, without its changes, when the consumer has waited for a second.
     fn poll_beat(&mut self, context: &mut Context<'_>) -> Poll<Batch> {
         let Some(repeat) = &self.repeat else { return Poll::Pending };
         ready!(self.beat.get_or_insert_with(|| self.host.sleep(BEAT)).poll_unpin(context));

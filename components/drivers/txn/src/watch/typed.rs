@@ -1,4 +1,4 @@
-//! A watch whose changes have the types of a table.
+//! The watch that programs use. It decodes the keys and values of each batch into the types of a table.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -17,27 +17,28 @@ use super::stream::ByteWatch;
 use crate::error::{Error, WatchError};
 use crate::typed::{Codec, TypedRange};
 
-/// The changes of a range or a table, as [batches](Batch). It is a `Stream` of the crate `futures`, and ends only after
-/// an error. A watch works only while it is read. So it may rest for any time at no cost, as long as its history lasts.
+/// The changes of a range or a table, as [batches](Batch). A watch is a `Stream` of the crate `futures`, and ends only
+/// after an error. It does work only while it is read. So you may leave it unread at no cost, for as long as the
+/// cluster keeps the old versions that it needs.
 ///
-/// In a table, a change that does not decode gives [`Error::Undecodable`] in [`WatchError::Failed`].
-/// That error alone does not end the watch. Read on to skip the change: the next batch lacks it. If only the previous
-/// value does not decode, the batch has the change without that value.
+/// In a table, a change that does not decode gives [`Error::Undecodable`] in [`WatchError::Failed`]. This is the one
+/// error that does not end the watch. To skip the change, continue to read: the next batch comes without it. If only
+/// the previous value does not decode, the batch has the change without that value.
 #[must_use = "a watch does nothing until it is read"]
 pub struct Watch<K = Bytes, V = Bytes> {
     watch: ByteWatch,
-    /// The errors of a batch that are not given out yet, and that batch.
+    /// A batch that is held back, with those of its decoding errors that have not been delivered yet.
     delayed: Option<(VecDeque<Error>, Batch)>,
     codec: Codec<K, V>,
-    /// Only in a watch of bytes.
+    /// The shortcut past the decoding. It is set only if the keys and values are plain bytes.
     pass_on: Option<PassOn<K, V>>,
 }
 
-/// Gives a batch out as it is, without a copy.
+/// Returns a batch as it is, without a copy.
 type PassOn<K, V> = fn(Batch) -> Batch<K, V>;
 
 impl<K, V> Watch<K, V> {
-    /// `watch` must have this range.
+    /// Gives a watch the types of `range`. `watch` must have been opened for this range.
     #[doc(hidden)]
     pub fn new(watch: ByteWatch, range: &TypedRange<K, V>) -> Self
     where
@@ -49,12 +50,12 @@ impl<K, V> Watch<K, V> {
         Self { watch, delayed: None, codec: range.codec, pass_on: pass_on.filter(|_| range.codec.is_plain) }
     }
 
-    /// The next batch; `None` after an error that ends the watch. A future that is dropped loses no batch.
+    /// Returns the next batch, or `None` after an error that ends the watch. Dropping the future loses no batch.
     pub async fn next(&mut self) -> Option<Result<Batch<K, V>, WatchError>> {
         StreamExt::next(self).await
     }
 
-    /// An iterator that blocks the calling thread for each batch, as a rule for at most a second.
+    /// Returns an iterator that blocks the calling thread for each batch, normally for at most a second.
     ///
     /// # Panics
     /// Inside of another `wait`, or of another executor of the `futures` crate.
@@ -62,18 +63,19 @@ impl<K, V> Watch<K, V> {
         futures::executor::block_on_stream(self)
     }
 
-    /// The watch shows the changes above this timestamp. With `Start::Now` and `Start::Snapshot` it is a new one.
+    /// Returns the timestamp above which the watch shows changes. With `Start::Now` and `Start::Snapshot`, it was taken
+    /// when the watch was opened.
     pub fn start(&self) -> Timestamp {
         self.watch.start()
     }
 
-    /// The cursor of the last batch, or before the first batch that of the start. `None` while the start lies in the
-    /// future, and between a change that does not decode and its batch.
+    /// Returns the cursor of the last batch, or before the first batch the cursor of the start. Returns `None` while
+    /// the start lies in the future, and from an `Undecodable` error until the batch that it belongs to.
     pub fn cursor(&self) -> Option<&Cursor> {
         self.watch.cursor().filter(|_| self.delayed.is_none())
     }
 
-    /// For other tasks: the watch's status, and marks on demand.
+    /// Returns a handle, with which other tasks can see the watch's status and request a resolved timestamp.
     pub fn handle(&self) -> WatchHandle {
         self.watch.handle()
     }
@@ -117,7 +119,8 @@ impl<K, V> Stream for Watch<K, V> {
                 (errors, batch)
             }
         };
-        // The errors come first: a consumer that stops at one has no cursor behind the change (W14).
+        // Deliver the errors before their batch. A consumer that stops at an error then has no cursor past the
+        // undecodable change, and so cannot skip it by accident (W14).
         let Some(error) = errors.pop_front() else {
             let changes = self.changes(&batch, &mut errors);
             return Poll::Ready(Some(Ok(with_changes(batch, changes))));
