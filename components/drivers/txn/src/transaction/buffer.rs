@@ -1,4 +1,7 @@
-//! The writes, locks and reads of a transaction, until its commit.
+//! The buffer of a transaction: its writes, its pessimistic locks and its read set, in memory until the commit.
+//!
+//! An *addition* is an atomic add to a counter. It stays pending in the buffer until the key's value is known, which is
+//! normally when the commit locks the key (T33).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -16,11 +19,11 @@ use crate::ranges::{joined, only};
 /// The most bytes of keys and values that one transaction may write.
 pub const MAX_TRANSACTION_BYTES: usize = 1 << 30;
 
-/// A new read is joined with one of so many latest reads, so that a few streams side by side need no memory for each
-/// pair.
+/// A newly read range is merged with an adjacent one among the last `JOINED_READS` ranges. A scan records one range for
+/// each pair, so this lets a few interleaved scans run without memory for each pair.
 const JOINED_READS: usize = 8;
 
-/// An addition that waits for its key's lock (T33). It makes the new value from the old one.
+/// A pending addition: a function that computes a key's new value from its old one, once the key is locked (T33).
 pub type Add = Box<dyn FnOnce(Option<Bytes>) -> Result<Bytes, Error> + Send>;
 
 /// A buffered write.
@@ -36,18 +39,18 @@ pub enum Write {
 #[derive(Default)]
 struct Entry {
     write: Option<Write>,
-    /// The key's newest value when it got its pessimistic lock.
+    /// The key's newest value at the time when the transaction got its pessimistic lock. `None` without a lock.
     locked: Option<Option<Bytes>>,
 }
 
-/// What a written key has to do with a lease (X14).
+/// How the transaction's writes of a key affect the key's attachment to a lease (X14).
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Tie {
-    /// The transaction has only added to the stored value, so the key keeps any lease.
+    /// The transaction has only added to the stored value, so the key keeps its lease, if it has one.
     Stored,
-    /// The transaction has given the key a lease, and has at most added to it since.
+    /// The transaction has attached the key to a lease, and has since then at most added to it.
     Given,
-    /// A plain write has followed.
+    /// A plain put or delete has followed, which detaches the key.
     Cut,
 }
 
@@ -55,9 +58,9 @@ pub enum Tie {
 #[derive(Default)]
 pub struct Buffer {
     entries: BTreeMap<Bytes, Entry>,
-    /// Only for keys without an entry.
+    /// The pending additions. A key that is in `entries` has none, because its value is known.
     adds: BTreeMap<Bytes, Vec<Add>>,
-    /// The commit brings the records of these keys up to date.
+    /// The keys whose lease records the commit must update.
     pub ties: BTreeMap<Bytes, Tie>,
     read_keys: BTreeSet<Bytes>,
     read_ranges: Vec<KeyRange>,
@@ -74,7 +77,7 @@ impl Write {
 }
 
 impl Entry {
-    /// The value that the transaction sees.
+    /// Returns the key's value as the transaction sees it.
     fn value(&self) -> Option<Bytes> {
         match &self.write {
             Some(write) => write.value().cloned(),
@@ -88,12 +91,13 @@ impl Buffer {
         self.entries.is_empty()
     }
 
-    /// The value of a key that the transaction has written or locked; `None` for other keys.
+    /// Returns the value of a key that the transaction has written or locked, and `None` for other keys.
     pub fn get(&self, key: &[u8]) -> Option<Option<Bytes>> {
         self.entries.get(key).map(Entry::value)
     }
 
-    /// The written and locked keys of a range in a scan's order, up to the `limit`th one that has a value.
+    /// Returns the written and locked keys of a range in scan order, with their values. The list includes deleted keys,
+    /// and ends when `limit` keys have a value.
     pub fn scan(&self, range: &KeyRange, limit: usize, direction: Direction) -> Vec<(Bytes, Option<Bytes>)> {
         let mut found = Vec::new();
         if range.is_empty() {
@@ -111,19 +115,20 @@ impl Buffer {
         found
     }
 
-    /// The first key of a range in a scan's order that the transaction has written, locked or added to.
+    /// Returns the first key of a range, in scan order, that the transaction has written, locked or added to.
     pub fn first_key(&self, range: &KeyRange, direction: Direction) -> Option<&Bytes> {
         direction.nearer(first_key(&self.entries, range, direction), first_key(&self.adds, range, direction))
     }
 
-    /// Adds at once if the key's value is known, and else when the key gets its lock.
+    /// Applies an addition at once if the key's value is known. Otherwise keeps it pending until the key is locked.
     pub fn add(&mut self, key: Bytes, add: Add) -> Result<(), Error> {
         if let Some(entry) = self.entries.get(&key) {
             let old = entry.value();
             let tie =
                 if entry.write.is_none() && old.is_some() { Some(Tie::Stored) } else { self.ties.get(&key).copied() };
             self.write(key.clone(), Write::Put(add(old)?))?;
-            // After the write, which cuts the tie.
+            // The write above has marked the key as detached, but an addition keeps the lease. So set the state
+            // afterwards.
             self.ties.extend(tie.map(|tie| (key, tie)));
             return Ok(());
         }
@@ -137,17 +142,17 @@ impl Buffer {
         self.adds.contains_key(key)
     }
 
-    /// The smallest key of a range with additions that wait.
+    /// Returns the smallest key of a range that has pending additions.
     pub fn first_added(&self, range: &KeyRange) -> Option<Bytes> {
         first_key(&self.adds, range, Direction::Forward).cloned()
     }
 
-    /// The smallest keys with additions that wait.
+    /// Returns the `limit` smallest keys that have pending additions.
     pub fn added_keys(&self, limit: usize) -> Vec<Bytes> {
         self.adds.keys().take(limit).cloned().collect()
     }
 
-    /// The keys that are written without a pessimistic lock.
+    /// Returns the keys that the transaction has written without a pessimistic lock.
     pub fn unlocked_keys(&self) -> impl Iterator<Item = &Bytes> {
         self.entries.iter().filter(|(_, entry)| entry.locked.is_none()).map(|(key, _)| key)
     }
@@ -167,7 +172,8 @@ impl Buffer {
             (Some(Write::Put(_) | Write::Insert(_)), Write::Insert(_)) => return Err(Error::AlreadyExists { key }),
             (Some(Write::Delete), Write::Insert(value)) => Some(Write::Put(value)),
             (Some(Write::Insert(_)), Write::Put(value)) => Some(Write::Insert(value)),
-            // A delete would remove the value that should have made the insert fail.
+            // A delete only cancels the insert. If it were sent, it could remove a stored value that should have made
+            // the insert fail.
             (Some(Write::Insert(_)), Write::Delete) => None,
             (_, write) => Some(write),
         };
@@ -182,7 +188,7 @@ impl Buffer {
         self.entries.get(key).is_some_and(|entry| entry.locked.is_some())
     }
 
-    /// Notes a pessimistic lock and the value under it, and makes the additions that have waited for that value.
+    /// Records a pessimistic lock and the value that it has read, and applies the key's pending additions.
     pub fn lock(&mut self, key: Bytes, value: Option<Bytes>) -> Result<(), Error> {
         self.entries.entry(key.clone()).or_default().locked = Some(value);
         self.adds.remove(&key).into_iter().flatten().try_for_each(|add| self.add(key.clone(), add))
@@ -196,7 +202,8 @@ impl Buffer {
         self.read_keys.insert(key);
     }
 
-    /// A range of one key counts as that key, so that the key's prewrite can check the read.
+    /// Adds a range to the read set. A range of one key is recorded as that key, so that the key's prewrite can check
+    /// the read, and no separate validation is needed.
     pub fn note_read(&mut self, range: KeyRange) {
         if range.end.strip_suffix(&[0]) == Some(&range.start) {
             self.note_key(range.start)
@@ -222,19 +229,21 @@ impl Buffer {
         self.read_ranges.push(range);
     }
 
-    /// The reads that no prewrite checks, as sorted ranges that do not touch (T24). The prewrite of a key with a
-    /// pessimistic lock does not look back to the start timestamp, so an earlier read of that key stays in the list.
+    /// Returns the reads that the commit must validate separately, as sorted ranges that do not touch (T24).
+    ///
+    /// The prewrite of a key checks for versions above the start timestamp, so a written key needs no validation. The
+    /// prewrite of a key with a pessimistic lock lacks this check, so an earlier read of such a key stays in the list.
     pub fn unchecked_reads(&self) -> Vec<KeyRange> {
         let is_checked = |key: &Bytes| self.entries.get(key).is_some_and(|entry| entry.locked.is_none());
         self.read_ranges_with(self.read_keys.iter().filter(|key| !is_checked(key)))
     }
 
-    /// All reads, in the same form. Locked keys count too, because a lock can expire.
+    /// Returns all reads, as sorted ranges that do not touch. Locked keys count too, because a lock can expire.
     pub fn seen(&self) -> Vec<KeyRange> {
         self.read_ranges_with(self.read_keys.iter().chain(&self.locked_keys()))
     }
 
-    /// All reads, locks and writes, in the same form.
+    /// Returns all keys that the transaction has read, locked or written, as sorted ranges that do not touch.
     pub fn footprint(&self) -> Vec<KeyRange> {
         self.read_ranges_with(self.read_keys.iter().chain(self.entries.keys()).chain(self.adds.keys()))
     }
@@ -243,14 +252,16 @@ impl Buffer {
         joined(keys.map(only).chain(self.read_ranges.iter().cloned()).collect())
     }
 
-    /// An inserted key whose pessimistic lock has found a value. The store checks only the inserts without such a lock.
+    /// Returns an inserted key whose pessimistic lock has found a value. The client must detect this duplicate itself,
+    /// because the store checks only the inserts of keys without such a lock.
     pub fn duplicate(&self) -> Option<&Bytes> {
         let is_duplicate =
             |entry: &Entry| matches!(entry, Entry { write: Some(Write::Insert(_)), locked: Some(Some(_)) });
         self.entries.iter().find(|(_, entry)| is_duplicate(entry)).map(|(key, _)| key)
     }
 
-    /// The mutations in the order of their keys, each with its check in a pessimistic transaction.
+    /// Returns the mutations, sorted by key. Each comes with the check that its prewrite needs in a pessimistic
+    /// transaction.
     pub fn into_mutations(self) -> Vec<(Mutation, PessimisticAction)> {
         let mutation = |(key, entry): (Bytes, Entry)| {
             let (op, value) = match entry.write {
@@ -269,7 +280,7 @@ impl Buffer {
     }
 }
 
-/// The range must not be empty.
+/// Converts a range for `BTreeMap::range`. The range must not be empty, because that method panics on reversed bounds.
 fn bounds(range: &KeyRange) -> (Bound<&[u8]>, Bound<&[u8]>) {
     (Bound::Included(&range.start[..]), range.end_bound().map_or(Bound::Unbounded, Bound::Excluded))
 }

@@ -1,4 +1,9 @@
-//! A commit: the choice of its protocol (T22), its second phase, and its outcome after a lost answer (T23).
+//! Runs a commit: chooses between one-phase, async and two-phase commit (T22), runs the second phase, and finds out the
+//! outcome after a lost answer (T23).
+//!
+//! A small transaction whose reads need validation is first tried as a *command*: one request, in which the region's
+//! leader validates the reads and writes the keys (N6). A *unique* commit, which the etcd gateway uses, must have a
+//! timestamp from the TSO that no other commit shares, because that timestamp becomes an etcd revision (E1).
 
 use std::ops::Range;
 use std::pin::pin;
@@ -20,21 +25,21 @@ use crate::command::Tried;
 use crate::error::Error;
 use crate::ranges::only;
 
-/// The primary lock of an async commit lists all keys.
+/// The limits of an async commit. They are small, because its primary lock lists all keys.
 const MAX_ASYNC_KEYS: usize = 256;
 const MAX_ASYNC_KEY_BYTES: usize = 4 << 10;
-/// The most writes of a commit that goes as a command.
+/// The most written keys of a commit that is sent as a command.
 const MAX_COMMAND_KEYS: usize = 512;
 
-/// A transaction that has stopped reading and writing.
+/// A transaction that has stopped reading and writing, with all that its commit needs.
 pub struct Commit {
     pub owner: Owner,
     /// The keys of the mutations, sorted. There is at least one.
     pub keys: Vec<Bytes>,
     pub mutations: Vec<(Mutation, PessimisticAction)>,
-    /// Zero in a transaction without pessimistic locks.
+    /// The largest timestamp at which a pessimistic lock has read its key. Zero without pessimistic locks.
     pub for_update_ts: Timestamp,
-    /// The reads that need a validation.
+    /// The read ranges that must be validated at the commit timestamp.
     pub reads: Vec<KeyRange>,
     /// Whether the start timestamp was taken after the commit was called.
     pub is_start_fresh: bool,
@@ -43,8 +48,11 @@ pub struct Commit {
 }
 
 impl Commit {
-    /// Commits. A task removes the locks afterwards, unless the outcome is unknown: then the next request that meets
-    /// them decides. `lost_at` gets the key of a conflict, if the transaction writes that key.
+    /// Commits, and returns the commit timestamp and the protocol that was used. After a conflict at a key that the
+    /// transaction writes, `lost_at` is set to that key.
+    ///
+    /// A background task commits or removes the remaining locks. If the outcome is unknown, the locks stay, and the
+    /// next request that meets them resolves them.
     pub async fn run(mut self, lost_at: &mut Option<Bytes>) -> Result<(Timestamp, Protocol), Error> {
         if let Some(command) = self.command()
             && let Some(commit_ts) = Box::pin(self.commit_at_leader(command)).await?
@@ -71,7 +79,8 @@ impl Commit {
         result.map(|commit_ts| (commit_ts, protocol))
     }
 
-    /// The command for a commit that needs a validation, and only of single keys (N6).
+    /// Returns the commit as a command, if it qualifies. It must have reads to validate, all of them single keys, and
+    /// no pessimistic lock or range lock (N6).
     fn command(&self) -> Option<CommandRequest> {
         let is_plain = self.for_update_ts == Timestamp::ZERO && self.owner.cluster.range_lock == 0;
         if self.reads.is_empty()
@@ -90,7 +99,8 @@ impl Commit {
         })
     }
 
-    /// After `None` the command has had no effect, and never will. Two phases then find the cause.
+    /// Sends the command, and returns its commit timestamp. `None` means that the command has had no effect, and never
+    /// will. The caller then tries two-phase commit, which either succeeds or reports the cause.
     async fn commit_at_leader(&self, command: CommandRequest) -> Result<Option<Timestamp>, Error> {
         let cluster = &self.owner.cluster;
         let retry = cluster.retry();
@@ -122,7 +132,7 @@ impl Commit {
                 undetermined: &undetermined,
             };
             let result = prewrite.run(batches).await;
-            // Only these two protocols can commit by a prewrite.
+            // Only in one-phase and async commit can an unanswered prewrite have committed the transaction.
             let is_undetermined = undetermined.is_set() && protocol != Protocol::TwoPhase;
             match result {
                 Ok(Prewritten::Committed(commit_ts)) if protocol != Protocol::TwoPhase => {
@@ -152,7 +162,8 @@ impl Commit {
     fn fastest(&self, batches: usize) -> Protocol {
         let key_bytes: usize = self.keys.iter().map(Bytes::len).sum();
         match self.protocol {
-            // A validation needs the commit timestamp before the transaction is committed (T24).
+            // A validation needs the commit timestamp before the commit point. Only two-phase commit has that order
+            // (T24).
             _ if !self.reads.is_empty() => Protocol::TwoPhase,
             Protocol::OnePhase if batches == 1 => Protocol::OnePhase,
             _ if self.owner.is_unique() => Protocol::TwoPhase,
@@ -164,18 +175,20 @@ impl Commit {
     async fn min_commit_ts(&self) -> Result<Timestamp, Error> {
         let next = self.owner.start_ts.max(self.for_update_ts).next();
         match self.protocol {
-            // Readers cannot push such locks, so they cannot force one validation after the other (T24).
+            // Readers cannot push a lock without a `min_commit_ts`. Each push would force a new commit timestamp, and
+            // so another validation (T24).
             Protocol::TwoPhase if !self.reads.is_empty() => Ok(Timestamp::ZERO),
             Protocol::TwoPhase => Ok(next),
             _ if self.is_start_fresh && !self.owner.is_unique() => Ok(next),
-            // The stores know only of reads. A snapshot that has begun, but has not read yet, must not show this commit
-            // either.
+            // The store computes a commit timestamp above all reads that it has seen. But a transaction that began
+            // before this commit was called, and has not read yet, must not see the commit either. A new timestamp as
+            // the lower bound ensures that.
             _ => self.owner.cluster.timestamp().await,
         }
     }
 
-    /// The second phase. The commit timestamp is taken after all keys are locked, so every read above it meets a lock
-    /// or the version. Only a planted bug has one that is `too_early`.
+    /// Runs the second phase of a two-phase commit. The commit timestamp is taken after all keys are locked, so every
+    /// read above it meets either a lock or the new version. `too_early` is `None`, except under a planted bug.
     async fn commit_primary(
         &self,
         undetermined: &UndeterminedFlag,
@@ -190,19 +203,21 @@ impl Commit {
             if planted!("commit-beside-validate") {
                 cluster.call(primary, request.clone()).await?;
             }
-            // Before the commit, which nothing can take back.
+            // Validate first, because the commit of the primary key cannot be undone.
             validate(cluster, &self.reads, self.owner.start_ts, commit_ts, true).await?;
             match cluster.call_stored(key::encode(primary), undetermined, request).await?.1.error {
                 None => return Ok(commit_ts),
-                // A reader has passed the locks, so the commit must lie above that reader.
+                // A reader has pushed the lock's `min_commit_ts` and read past it. Retry with a timestamp above that
+                // reader.
                 Some(error) if error.commit_ts_expired.is_some() && !retry.left().is_zero() => {}
                 Some(error) => return Err(Error::of_key(*error)),
             }
         }
     }
 
-    /// Decides a commit that has failed after a try without an answer. That try may have committed the transaction, or
-    /// may still do so.
+    /// Decides the outcome of a commit that has failed after a request without an answer. That request may have
+    /// committed the transaction, or may still do so. Returns the commit timestamp, `failure` if the transaction is
+    /// certainly rolled back, or `Undetermined`.
     async fn settle(&self, failure: Error) -> Result<Timestamp, Error> {
         if planted!("doubt-as-failure") {
             return Err(failure);
@@ -219,9 +234,9 @@ impl Commit {
         if let Outcome::Committed(commit_ts) = outcome {
             return Ok(commit_ts);
         }
-        // The safe point is read after the keys: a GC pass before that read may have deleted the record of the commit.
-        // Only the txn safe point bounds all GC passes: a recovered coordinator does not know the earlier GC safe point
-        // (T18).
+        // "Rolled back" is certain only if GC cannot have deleted the record of a commit. So read the safe point now,
+        // after the keys. Use the txn safe point, because only it bounds all GC passes: after a recovery, the
+        // coordinator does not know the earlier GC safe point (T18).
         let safe_points = self.owner.cluster.safe_points().await.map_err(Error::undetermined)?;
         if safe_points.txn >= self.owner.start_ts {
             let reason = "an answer was lost, and the transaction is older than the safe point".to_owned();
@@ -231,8 +246,9 @@ impl Commit {
     }
 }
 
-/// Checks the timestamp at which prewrites have committed. It lies above the start, and a unique commit has the one
-/// that it has `named` (E1). The writes may be visible, so the error must not promise a failure (T23).
+/// Checks a commit timestamp that a store has chosen. It must lie above `start_ts`. For a unique commit it must equal
+/// `named`, the timestamp that the client has requested (E1). The error is `Undetermined`, because the writes may
+/// already be visible (T23).
 fn check_computed(start_ts: Timestamp, commit_ts: Timestamp, named: Option<Timestamp>) -> Result<Timestamp, Error> {
     if start_ts < commit_ts && named.is_none_or(|named| named == commit_ts) {
         return Ok(commit_ts);
@@ -241,7 +257,8 @@ fn check_computed(start_ts: Timestamp, commit_ts: Timestamp, named: Option<Times
     Err(Error::Undetermined { reason })
 }
 
-/// Ends the locks of a decided transaction. If that fails, readers and resolve-locks passes resolve them.
+/// Commits or rolls back the remaining locks of a decided transaction. If that fails, later readers or the GC's
+/// resolve-locks pass resolve them.
 async fn clean_up(owner: Owner, mut keys: Vec<Bytes>, protocol: Protocol, outcome: Outcome) {
     let resolver = owner.resolver();
     let Outcome::Committed(commit_ts) = outcome else {

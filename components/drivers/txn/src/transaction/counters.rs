@@ -1,4 +1,5 @@
-//! The work of a commit before its prewrites: the locks of its counters (T33), and the records of its leased keys.
+//! The steps of a commit before its prewrites. The commit locks the *counters*, which are the keys with a pending
+//! atomic add, and computes their sums (T33). It then updates the lease records of the keys that it writes.
 
 use std::pin::pin;
 
@@ -8,20 +9,23 @@ use futures::future::{Either, select};
 use super::operations::TxnCore;
 use crate::error::Error;
 
-/// The most counters in one request.
+/// The most counters that one request locks.
 const MAX_AT_ONCE: usize = 512;
-/// After each success, a request has so many times more counters.
+/// After each successful request, the next one locks this many times as many counters.
 const GROWTH: usize = 4;
 
 impl TxnCore {
-    /// The heartbeats come from this future, and not from a task. So the locks of a commit that is not polled expire
-    /// (T38).
+    /// Locks the counters, and updates the lease records.
+    ///
+    /// From here on, this future sends the heartbeats of the primary lock, instead of a background task. So if the
+    /// caller stops polling the commit, its locks expire and block nobody for long (T38).
     pub async fn prepare_commit(&self) -> Result<(), Error> {
         self.with_open(|open| {
             open.is_committing = true;
             open.locks.iter_mut().for_each(|locks| locks.heartbeats = None);
         })?;
-        // In the order of the keys, and records last, so adders close no cycle.
+        // All transactions lock their counters in key order, and the lease records last. So they cannot deadlock on
+        // them.
         let work = async {
             self.lock_counters().await?;
             if self.with_open(|open| open.buffer.ties.is_empty())? { Ok(()) } else { self.settle_ties().await }
@@ -41,7 +45,9 @@ impl TxnCore {
         }
     }
 
-    /// Only a request for one key waits. So a busy counter costs a few refusals, and the order of the keys holds.
+    /// Locks all counters in key order, in growing batches. A request for several keys never waits for a lock. If it is
+    /// refused, the next request is for the first key alone, and waits. So a contended counter costs a few refused
+    /// requests, and the locks are still taken in key order.
     async fn lock_counters(&self) -> Result<(), Error> {
         let mut at_once = 1;
         loop {
@@ -55,15 +61,17 @@ impl TxnCore {
         }
     }
 
-    /// Locks the first of some sorted keys, as many as fit one request. False if one of them is held, or is newer than
-    /// the last lock. So the snapshot need not move.
+    /// Locks as many of the first sorted `keys` as fit one request, without waiting. Returns false if another
+    /// transaction holds one of them, or has written one after the present `for_update_ts`. So a success never needs to
+    /// move the snapshot.
     async fn lock_all_if_free(&self, mut keys: Vec<Bytes>) -> Result<bool, Error> {
         let _one_at_a_time = self.locking.lock().await;
         let fitting = self.cluster.batches(&keys, &|at| keys[at].len()).await?[0].end;
         keys.truncate(fitting);
         let asking = self.with_open(|open| {
             open.check_locks()?;
-            // A clone may have locked a key meanwhile, and a key must be locked only once (T31).
+            // A clone of the transaction may have locked one of the keys meanwhile. A key must be locked only once,
+            // because a second lock would hide the loss of the first one (T31).
             let are_new = keys.iter().all(|key| open.buffer.has_adds(key));
             Ok::<_, Error>(open.locks.as_mut().filter(|_| are_new).map(|locks| {
                 locks.pending = keys.clone();

@@ -1,4 +1,8 @@
-//! A scan that gives one pair at a time: pages of the snapshot, with the transaction's own keys over them (T32, T34).
+//! The iterator behind a transaction's scans. It reads the snapshot page by page, merges the transaction's buffered
+//! writes into it, and returns one pair at a time (T32).
+//!
+//! A *locking scan* is SQL's `FOR UPDATE SKIP LOCKED`. Its pages have *candidates*: keys that it then tries to lock one
+//! by one, and skips if another transaction holds them (T34).
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -13,49 +17,50 @@ use crate::error::Error;
 use crate::page::PageSize;
 use crate::snapshot::{Snapshot, behind, through};
 
-/// Most callers of a scan want only its first pairs.
+/// The length of the first page. It is short, because most callers of a scan want only its first pairs.
 const FIRST_PAGE_PAIRS: usize = 16;
 /// The most keys in [`Cursor::skipped`].
 pub const MAX_SKIPPED: usize = 1024;
 
-/// The choices of a scan.
+/// The parameters of a scan.
 #[derive(Clone)]
 pub struct Plan {
     pub range: KeyRange,
     pub direction: Direction,
     pub limit: usize,
-    /// Values may come empty.
+    /// Whether the caller needs no values, so that they may come empty.
     pub keys_only: bool,
     pub skips_locked: bool,
 }
 
 pub struct Cursor {
     txn: Transaction,
-    /// Its range and its limit are those of the pairs that the caller has not got yet.
+    /// The remaining scan: its range and its limit shrink with each pair that the caller gets.
     plan: Plan,
-    /// The first stored pairs of that range. In a locking scan these are only candidates, without values.
+    /// The first stored pairs of the remaining range. In a locking scan these are only candidates, without values.
     page: VecDeque<(Bytes, Bytes)>,
-    /// The range behind the page.
+    /// The part of the range after the page, if there is any.
     unread: Option<KeyRange>,
-    /// The timestamp of the page; `None` before the first one.
+    /// The timestamp at which the page was read; `None` before the first page.
     read_at: Option<Timestamp>,
     size: PageSize,
-    /// How many own deletes the scan has passed. More of them may follow, so pages get longer than the limit.
+    /// How many keys the scan has passed that the transaction itself has deleted. More of them may follow, so a page
+    /// asks for this many pairs more than the limit.
     deletes: usize,
     /// The first keys that a locking scan has skipped because other transactions held them.
     pub skipped: Vec<Bytes>,
-    /// A locking scan treats these keys like those of other transactions.
+    /// The keys that a locking scan skips without trying to lock them, as if another transaction held them.
     pub avoided: BTreeSet<Bytes>,
 }
 
-/// What lies at the front of the range.
+/// What the cursor has found at the front of the remaining range.
 enum Step {
     Pair(Bytes, Bytes),
-    /// The sum of this key is known only under its lock.
+    /// A key with a pending atomic add. It must be locked before its value is known.
     Added(Bytes),
     /// A key that a locking scan tries to lock.
     Candidate(Bytes),
-    /// The cursor has moved without a pair.
+    /// The cursor has changed its state without finding a pair, and needs another step.
     Again,
 }
 
@@ -95,7 +100,7 @@ impl Cursor {
         Ok(None)
     }
 
-    /// Reads on until the page has a pair, or the range has no more.
+    /// Reads pages until one has a pair, or the range ends.
     async fn fill(&mut self) -> Result<(), Error> {
         while let Some(range) = self.unread.clone().filter(|_| self.page.is_empty()) {
             let Plan { direction, limit, keys_only, skips_locked, .. } = self.plan;
@@ -114,19 +119,21 @@ impl Cursor {
         Ok(())
     }
 
-    /// Where the next page comes from. All pages have one timestamp, until [`step`](Self::step) begins again.
+    /// Returns the snapshot for the next page. All pages have the same timestamp, unless [`step`](Self::step) restarts
+    /// the scan because a lock has moved the transaction's snapshot.
     async fn snapshot(&self) -> Result<Snapshot, Error> {
         let core = &self.txn.0;
         let at = |timestamp| Snapshot::new(core.cluster.clone(), timestamp).at_replica(core.options.replica_reads);
         match self.read_at {
             Some(timestamp) => Ok(at(timestamp)),
-            // Candidates are the keys of this moment, and not those of an older snapshot.
+            // A locking scan wants the keys that exist now, and not those of the transaction's older snapshot.
             None if self.plan.skips_locked && self.txn.start_ts().is_some() => core.cluster.timestamp().await.map(at),
             None => core.snapshot().await,
         }
     }
 
-    /// Takes the next key under the transaction's mutex, so no lock moves the snapshot between a read and its note.
+    /// Takes the next key, and adds the range up to it to the read set. Both happen under the transaction's mutex, so a
+    /// concurrent `get_for_update` cannot move the snapshot in between.
     fn step(&mut self) -> Result<Step, Error> {
         let txn = self.txn.clone();
         let mut state = txn.0.state.lock();
@@ -145,8 +152,8 @@ impl Cursor {
         let seen = match &key {
             Some(key) if buffer.has_adds(key) => return Ok(Step::Added(key.clone())),
             Some(key) if skips_locked && own.is_none() => return Ok(Step::Candidate(key.clone())),
-            // The lock keeps this read valid. A validation would fail on the commits that the lock has waited for
-            // (T24).
+            // Leave a locked key out of the read set, because its lock keeps the read valid. A validation from the
+            // start timestamp would fail on the commits that the lock has waited for (T24).
             Some(key) if buffer.is_locked(key) => behind(range, key, direction.opposite()),
             Some(key) => Some(through(range, key, direction)),
             None => Some(range),
@@ -168,7 +175,8 @@ impl Cursor {
         Ok(Step::Pair(key, value))
     }
 
-    /// A key that gets its lock stays at the front, and the next step finds it among the transaction's own keys.
+    /// Tries to lock a candidate, and skips it if that fails. A locked key stays at the front of the range, and the
+    /// next step finds it in the transaction's buffer.
     async fn try_lock(&mut self, key: Bytes) -> Result<(), Error> {
         let holder = if self.avoided.contains(&key) { Holder::Other } else { self.txn.0.lock_if_free(&key).await? };
         if holder != Holder::Own {
@@ -180,7 +188,7 @@ impl Cursor {
         Ok(())
     }
 
-    /// Moves behind a key. Gives its stored value.
+    /// Moves the cursor past a key. Returns the key's value from the page, if the page has the key.
     fn pass(&mut self, key: &Bytes) -> Option<Bytes> {
         match behind(self.plan.range.clone(), key, self.plan.direction) {
             Some(rest) => self.plan.range = rest,

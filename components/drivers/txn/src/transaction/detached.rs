@@ -1,4 +1,5 @@
-//! Work that goes on when its caller stops waiting.
+//! A future that continues in the background when its caller drops it. Commits and rollbacks use it, so that they do
+//! not stop halfway and leave locks behind.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -7,8 +8,8 @@ use std::task::{Context, Poll};
 use futures::FutureExt;
 use layer::{BoxFuture, Executor};
 
-/// A future that its caller runs, and that becomes a task if it is dropped before its end. A task from the start would
-/// cost each commit two changes of threads.
+/// A future that its caller polls, and that is spawned as a task if it is dropped before its end. Spawning it at the
+/// start would cost each commit two thread switches.
 pub struct Detached<T: 'static> {
     future: Option<BoxFuture<'static, T>>,
     executor: Arc<dyn Executor>,
@@ -24,7 +25,7 @@ impl<T: 'static> Future for Detached<T> {
     type Output = T;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
-        // The future is outside during the poll, so that a future that has panicked does not become a task.
+        // Take the future out of `self` during the poll. If it panics, `drop` then finds nothing to spawn.
         let mut future = self.future.take().expect("a future is not polled after its end");
         let poll = future.poll_unpin(context);
         self.future = poll.is_pending().then_some(future);

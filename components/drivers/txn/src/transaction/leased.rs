@@ -1,4 +1,9 @@
-//! What a transaction does with key leases: it gives them keys, and makes its commit depend on them (X9, F2).
+//! The methods of a transaction that use key leases: they attach keys to a lease, reserve keys, and make the commit
+//! depend on a lease being alive (X9, F2).
+//!
+//! A lease is stored as ordinary keys, called *records*, which the transaction reads and writes along with the user's
+//! keys. The `living` record exists while the lease is alive. A `listed` record is an entry in the lease's list of
+//! keys. An `ownership` record maps a key to its lease, with a hash of the key's value.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,13 +23,14 @@ use crate::lease_records::{
 };
 use crate::pending::{Pending, TxnOperation};
 
-/// The longest value of a reserved key. One transaction of a revoke puts thousands of them back.
+/// The longest value of a reserved key. A revoke restores thousands of such values in one transaction, which must fit
+/// the size limit.
 const MAX_RESERVED_BYTES: usize = 64 << 10;
 
 impl Transaction {
-    /// Sets the value of a key, and gives the key to a lease: when the lease ends, the key is deleted. The key leaves
-    /// its earlier lease. Any later put or delete frees the key, also a put of the same value. An [`add`](Self::add)
-    /// keeps the lease.
+    /// Sets the value of a key, and attaches the key to a lease: when the lease ends, the key is deleted. The key
+    /// leaves its earlier lease. Any later put or delete detaches the key, also a put of the same value. An
+    /// [`add`](Self::add) keeps the lease.
     ///
     /// # Errors
     /// `LeaseEnded` if the transaction's snapshot has no such lease, and those of a read. Each error ends the
@@ -44,8 +50,9 @@ impl Transaction {
         })
     }
 
-    /// [`put_leased`](Self::put_leased) for a caller whose later writes of the key all take it from its lease. The key
-    /// and its records are complete without a commit, so a procedure can do this.
+    /// [`put_leased`](Self::put_leased) for a caller that detaches the key itself whenever it writes the key later. All
+    /// lease records are in the buffer when this returns, and need no work at the commit. So a stored procedure, whose
+    /// writes the leader takes straight from the buffer, can use it.
     #[doc(hidden)]
     pub async fn put_listed(&self, key: &Bytes, value: &[u8], lease: LeaseId) -> Result<(), Error> {
         self.or_fail(async move {
@@ -55,10 +62,11 @@ impl Transaction {
         .await
     }
 
-    /// Sets the value of a key, and has the key deleted after `ttl`, counted from this call. Keys with similar ends
-    /// share a lease, so the key may stay longer: by 1 % of `ttl`, or by one second if that is more.
+    /// Sets the value of a key, and has the key deleted after `ttl`, counted from this call. Keys that expire at
+    /// similar times share a lease, so the key may stay longer: by 1 % of `ttl`, or by one second if that is more.
     ///
-    /// The keys that one transaction puts with one `ttl` end in one commit, and their time counts from the first call.
+    /// The keys that one transaction puts with the same `ttl` are deleted in one commit. Their time counts from the
+    /// first such call.
     ///
     /// # Errors
     /// `Request` if `ttl` is zero or too long, and those of a read. Each error ends the transaction.
@@ -73,7 +81,8 @@ impl Transaction {
         })
     }
 
-    /// Takes a key from its lease, or from the end that [`put_for`](Self::put_for) has given. The key keeps its value.
+    /// Detaches a key from its lease, or removes the expiry that [`put_for`](Self::put_for) has set. The key keeps its
+    /// value.
     ///
     /// # Errors
     /// Those of a read. Each error ends the transaction.
@@ -139,12 +148,12 @@ impl Transaction {
         })
     }
 
-    /// Lets the transaction commit only while a lease lives, or while a lock is held. Give the lease, the lock or its
-    /// token.
+    /// Lets the transaction commit only while a lease is alive, or while a lock is held. Pass the lease, the lock or
+    /// the lock's token.
     ///
     /// If the lease ends between this call and the commit, the commit fails with a conflict, and the next run gets
     /// `LeaseEnded`. That holds for each [`Isolation`](crate::Isolation). A transaction without writes and locks only
-    /// learns that the lease has lived at its snapshot.
+    /// learns that the lease was alive at its snapshot.
     ///
     /// # Errors
     /// `LeaseEnded` if the transaction's snapshot has no such lease, and those of a read. Each error ends the
@@ -153,7 +162,7 @@ impl Transaction {
         self.as_guard(self.require(lease.into()))
     }
 
-    /// The other writes commit only if `check` has succeeded.
+    /// Runs `check`, and lets the transaction commit only if `check` has run to its end and succeeded.
     fn as_guard<'a>(&'a self, check: impl Future<Output = Result<(), Error>> + Send + 'a) -> TxnOperation<'a, ()> {
         let check = self.or_fail(check);
         let unfinished = UnfinishedGuard(Some(self));
@@ -165,7 +174,8 @@ impl Transaction {
         Pending(guard.boxed())
     }
 
-    /// A caller that ignores the error must not commit the other writes.
+    /// Runs `work`, and ends the transaction if it fails. A caller that ignores the error then cannot commit its other
+    /// writes.
     fn or_fail<'a>(&'a self, work: impl Future<Output = Result<(), Error>> + Send + 'a) -> TxnOperation<'a, ()> {
         Pending(work.map(|result| result.inspect_err(|error| self.0.fail(error.clone()))).boxed())
     }
@@ -194,7 +204,7 @@ impl Transaction {
         if planted!("guard-unvalidated") {
             return Ok(());
         }
-        // The commit validates this read also under snapshot isolation (T24).
+        // Add the key to the read set directly, so that the commit validates it also under snapshot isolation (T24).
         self.0.with_open(|open| open.buffer.note_key(living))
     }
 
@@ -216,7 +226,7 @@ impl Transaction {
     }
 
     async fn tie(&self, key: Bytes, value: &[u8], lease: LeaseId) -> Result<(), Error> {
-        // The commit hashes the last value of the key.
+        // The hash of an empty value is a placeholder. The commit replaces it by the hash of the key's last value.
         self.put_owned(&key, value, Ownership::new(lease, &[])).await?;
         self.0.with_open(|open| _ = open.buffer.ties.insert(key, Tie::Given))
     }
@@ -225,7 +235,8 @@ impl Transaction {
         self.put_owned(key, value, Ownership::new(lease, value)).await
     }
 
-    /// Writes only after its last read, so a dropped future leaves no part of the records.
+    /// Puts a key with its lease records. All writes come after the last read, so a dropped future leaves no partial
+    /// records in the buffer.
     async fn put_owned(&self, key: &Bytes, value: &[u8], ownership: Ownership) -> Result<(), Error> {
         let lease = ownership.lease;
         let records = self.records()?;
@@ -239,7 +250,7 @@ impl Transaction {
         Ok(())
     }
 
-    /// The start timestamp. A transaction that has none takes it now.
+    /// Returns the start timestamp. A transaction that has none takes it now.
     #[doc(hidden)]
     pub async fn start(&self) -> Result<Timestamp, Error> {
         self.0.start().await
@@ -262,7 +273,8 @@ impl Transaction {
     async fn lease_for(&self, ttl: Duration) -> Result<LeaseId, Error> {
         let Some(id) = self.0.with_open(|open| open.lease_by_ttl.get(&ttl).copied())? else {
             let id = self.shared_lease(ttl).await?;
-            // A call that runs beside this one may have been quicker.
+            // A concurrent call on this transaction may have chosen a lease for the same TTL first. That lease then
+            // counts.
             return self.0.with_open(|open| *open.lease_by_ttl.entry(ttl).or_insert(id));
         };
         self.records()?.count_shared(id);
@@ -270,8 +282,8 @@ impl Transaction {
         Ok(id)
     }
 
-    /// A lease that ends soon after `ttl`. A new one is part of this transaction: the snapshot would not show a
-    /// separate grant.
+    /// Returns a lease that ends soon after `ttl` from now, and grants one if no known lease fits. The grant is a write
+    /// of this transaction, because the transaction's snapshot would not show a separate grant.
     async fn shared_lease(&self, ttl: Duration) -> Result<LeaseId, Error> {
         let records = self.records()?;
         let cluster = &self.0.cluster;
@@ -292,7 +304,8 @@ impl Transaction {
             records.forget_shared(id);
         }
         let id = LeaseId(cluster.timestamp().await?.get());
-        // After the last wait: a call that runs beside this one may have granted a lease meanwhile.
+        // Look again after the last request, because a concurrent call on this transaction may have granted a lease
+        // meanwhile.
         let own = join_own()?;
         if let Some(id) = own {
             return Ok(id);
@@ -303,8 +316,8 @@ impl Transaction {
     }
 }
 
-/// Ends a transaction when its guard is dropped before the answer. Otherwise the writes would commit without the lease
-/// (F2).
+/// Ends a transaction if the future of its lease check is dropped unfinished. Otherwise the writes could commit
+/// although the lease has ended (F2).
 struct UnfinishedGuard<'a>(Option<&'a Transaction>);
 
 impl UnfinishedGuard<'_> {

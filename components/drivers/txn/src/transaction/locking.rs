@@ -1,4 +1,5 @@
-//! How a transaction takes pessimistic locks: with a wait (T22, T24), or only if the key is free (T34).
+//! How a transaction takes pessimistic locks: either it waits for the key (T22, T24), or it skips a key that another
+//! transaction holds (T34). `owner.rs` sends the requests; this file updates the transaction's state around them.
 
 use std::sync::atomic::Ordering;
 
@@ -23,7 +24,7 @@ enum IfHeld {
     Skip,
 }
 
-/// Whether the transaction has a key's lock.
+/// Who holds a key's lock after an attempt to take it.
 #[derive(PartialEq, Eq)]
 pub enum Holder {
     Own,
@@ -33,7 +34,7 @@ pub enum Holder {
 }
 
 impl TxnCore {
-    /// Locks a key, and gives the value that the transaction sees then.
+    /// Locks a key, and returns the value that the transaction sees then. An error ends the transaction.
     pub fn get_for_update(&self, key: Bytes) -> BoxFuture<'_, Result<Option<Bytes>, Error>> {
         Box::pin(async move {
             self.lock(&key, IfHeld::Wait).await.inspect_err(|error| self.fail(error.clone()))?;
@@ -46,14 +47,16 @@ impl TxnCore {
         self.lock(key, IfHeld::Skip).await.inspect_err(|error| self.fail(error.clone()))
     }
 
-    /// The caller must end the transaction after an error: the lock may exist.
+    /// Takes the pessimistic lock of a key. After an error the caller must end the transaction, because the lock may
+    /// exist at the store although the buffer does not know it.
     async fn lock(&self, key: &Bytes, if_held: IfHeld) -> Result<Holder, Error> {
         let _one_at_a_time = self.locking.lock().await;
         self.with_open(|open| open.check_locks())??;
         if self.with_open(|open| open.buffer.is_locked(key))? {
             return Ok(Holder::Own);
         }
-        // Before the start timestamp: the store reads all versions above that timestamp.
+        // Queue before the start timestamp is taken. The store reads all versions of the key above that timestamp, so
+        // an older one would cost more on a hot key.
         let turn = if if_held == IfHeld::Wait { self.take_turn(key).await? } else { None };
         let start_ts = self.start().await?;
         let (mut owner, for_update_ts) = self.with_open(|open| {
@@ -82,10 +85,12 @@ impl TxnCore {
         let is_committing = self.with_open(|open| open.is_committing);
         let heartbeats = (*key == owner.primary && is_committing == Ok(false)).then(|| start_heartbeats(owner.clone()));
         if is_committing.is_err() {
-            // A clone has ended the transaction during the wait, so its release came before this lock.
+            // A clone has ended the transaction during the wait. Its release may have come before this lock existed, so
+            // remove the lock here.
             owner.resolver().unlock(std::slice::from_ref(key)).await?;
         }
-        // First: no read may show the key's value before the snapshot fits that value.
+        // Move the snapshot before the value enters the buffer. Otherwise a read could see this new value together with
+        // older values of other keys.
         self.move_snapshot(for_update_ts).await?;
         self.with_open(|open| {
             let heartbeats = heartbeats.or(open.locks.take().and_then(|locks| locks.heartbeats));
@@ -95,14 +100,15 @@ impl TxnCore {
         Ok(Holder::Own)
     }
 
-    /// Waits behind the other transactions of this process that want the lock (T37). The owner of a range lock goes
-    /// first.
+    /// Waits in the key queue, behind the other transactions of this process that want the same lock, and returns a
+    /// queue slot (T37). A transaction that holds a range lock does not queue.
     async fn take_turn(&self, key: &Bytes) -> Result<Option<Turn<'_>>, Error> {
         if self.cluster.range_lock != 0 {
             return Ok(None);
         }
         let wait = if self.with_open(|open| open.locks.is_some())? { Wait::FurtherLock } else { Wait::FirstLock };
-        // Commits without a caller must not pile up in a queue that moves.
+        // A waiter gets a new timeout whenever the queue moves. A commit whose caller has gone gets none, or such
+        // commits would pile up.
         let is_awaited = || !self.is_abandoned.load(Ordering::Relaxed);
         let turn = self.cluster.take_turn(wait, key.clone(), self.cluster.deadline(), &is_awaited).await;
         Ok(Some(turn))
@@ -114,7 +120,8 @@ impl TxnCore {
         }
     }
 
-    /// For a request that has certainly taken no lock. If it was the first one, the next key becomes the primary key.
+    /// Forgets a request that has certainly taken no lock. If it was the transaction's first request for a lock, the
+    /// key of the next one becomes the primary key.
     fn forget_request(&self, key: &Bytes) -> Result<(), Error> {
         self.with_open(|open| {
             let others = open.locks.take().filter(|locks| locks.owner.primary != *key);
@@ -122,15 +129,15 @@ impl TxnCore {
         })
     }
 
-    /// Lets a serializable transaction read on at the timestamp of a lock, if all that it has seen still holds there
-    /// (T24).
+    /// Moves the snapshot of a serializable transaction forward to `to`, the timestamp at which a lock has read its
+    /// key. Fails with a conflict if anything that the transaction has read has changed in between (T24).
     async fn move_snapshot(&self, to: Timestamp) -> Result<(), Error> {
         let from = self.snapshot().await?.timestamp();
         if to == from || self.options.isolation != Isolation::Serializable {
             return Ok(());
         }
         let mut validated = Vec::new();
-        // Other reads may end at the old timestamp during a validation, and then need one too.
+        // Concurrent reads at the old timestamp may finish during a validation. So repeat until the read set is stable.
         loop {
             {
                 let mut state = self.state.lock();
@@ -141,13 +148,14 @@ impl TxnCore {
                 }
                 validated = seen;
             }
-            // A prewrite of client-go may wait for this transaction's locks, so a wait here could close a cycle.
+            // This validation must not wait for locks. A prewrite of client-go may be waiting for this transaction's
+            // locks, and the deadlock detector would not see the cycle.
             validate(&self.cluster, &validated, from, to, false).await?;
         }
     }
 }
 
-/// Keeps the primary lock alive until the result is dropped.
+/// Spawns a task that sends heartbeats for the primary lock, until the returned sender is dropped.
 fn start_heartbeats(owner: Owner) -> oneshot::Sender<()> {
     let (running, ended) = oneshot::channel();
     owner.cluster.host().clone().spawn(async move {

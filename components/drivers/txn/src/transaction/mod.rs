@@ -1,7 +1,16 @@
-//! A transaction: reads from a snapshot, buffered writes, pessimistic locks, and a commit (T22 to T24).
+//! The client's side of a transaction: reads from a snapshot, buffered writes, pessimistic locks, and the commit.
 //!
-//! Invariants: the state's mutex is never held across a request. A transaction leaves the phase `Open` once, and the
-//! code that moves it out frees or commits its locks.
+//! A region writes atomically only its own keys, so the client makes a transaction atomic across regions, as in
+//! Percolator (T22 to T24). For example, a transfer reads `a` and `b` at its start timestamp, and buffers two puts. Its
+//! commit *prewrites* both keys, which locks them with their new values. It then takes a commit timestamp, and commits
+//! the *primary* key `a`. That one write decides the outcome: if the client dies afterwards, whoever meets the lock on
+//! `b` asks `a`, and commits `b` too. Without this, a crash could leave half of the transfer.
+//!
+//! This file has the public type. `operations` and `state` implement it over `buffer`. `locking` and `owner` take
+//! pessimistic locks. `commit`, `prewrite` and `validate` are the commit. `runs` retries after conflicts.
+//!
+//! Invariants: the state's mutex is never held across a request. A transaction leaves the phase `Open` exactly once,
+//! and the code that takes it out of that phase must release or commit its locks.
 
 mod buffer;
 mod commit;
@@ -49,8 +58,8 @@ use crate::snapshot::Snapshot;
 /// memory until the commit. Clones are the same transaction, and dropping the last one rolls it back. Each result is a
 /// future, with [`wait`](Pending::wait) for blocking callers.
 ///
-/// A failed read leaves the transaction open. A failed lock or [`add`](Self::add), or a write beyond a limit, ends it:
-/// each later read and the commit then return that error.
+/// A failed read leaves the transaction open. A failed lock, a failed [`add`](Self::add), or a write beyond a size
+/// limit ends the transaction: each later read and the commit then return that error.
 #[derive(Clone)]
 pub struct Transaction(Arc<TxnCore>);
 
@@ -59,16 +68,15 @@ impl Transaction {
         Self(Arc::new(TxnCore::new(cluster, options, start_ts)))
     }
 
-    /// The value of a key.
+    /// Returns the value of a key.
     ///
     /// # Errors
-    /// Those of a [`Snapshot`], and the error that has ended the transaction. The same holds for all
-    /// reads.
+    /// The errors of a [`Snapshot`], or the error that has ended the transaction. All reads have these errors.
     pub fn get(&self, key: impl AsRef<[u8]>) -> TxnOperation<'_, Option<Bytes>> {
         Pending(self.0.get(copied(key)))
     }
 
-    /// The values of keys, in the order of the keys.
+    /// Returns the values of several keys, in the order in which the keys are given.
     pub fn get_many(&self, keys: impl IntoIterator<Item = impl AsRef<[u8]>>) -> TxnOperation<'_, Vec<Option<Bytes>>> {
         Pending(self.0.batch_get(keys.into_iter().map(copied).collect()))
     }
@@ -78,13 +86,13 @@ impl Transaction {
         self.get_many(keys)
     }
 
-    /// The first `limit` pairs of a range. Released programs use this; the documentation teaches `range`.
+    /// Returns the first `limit` pairs of a range. It is kept for existing programs; new ones use `range`.
     #[doc(hidden)]
     pub fn scan(&self, range: KeyRange, limit: usize) -> TxnOperation<'_, Vec<(Bytes, Bytes)>> {
         Pending(self.0.scan(range, limit, Direction::Forward))
     }
 
-    /// The last `limit` pairs of a range, from the largest key down.
+    /// Returns the last `limit` pairs of a range, from the largest key down.
     #[doc(hidden)]
     pub fn scan_back(&self, range: KeyRange, limit: usize) -> TxnOperation<'_, Vec<(Bytes, Bytes)>> {
         Pending(self.0.scan(range, limit, Direction::Backward))
@@ -97,18 +105,19 @@ impl Transaction {
     /// reads show one moment. With [`Isolation::Snapshot`] the other reads stay at the start timestamp.
     ///
     /// A leader that keeps locks in memory loses them in a crash or an election. The commit then fails with `Conflict`
-    /// if another transaction has written or locked the key since the start. So only a commit proves that the value has
-    /// held, also without a write.
+    /// if another transaction has written or locked the key since this one started. So only a successful commit proves
+    /// that the value has stayed unchanged. Commit for that proof even if the transaction writes nothing.
     ///
     /// # Errors
-    /// `Conflict` if an earlier read does not hold at the new moment; `Deadlock`; `Locked` after the timeout; and those
-    /// of a read. Each of them ends the transaction, and so does a dropped future.
+    /// `Conflict` if something that the transaction has read earlier has changed before the new snapshot; `Deadlock`;
+    /// `Locked` after the timeout; and the errors of a read. Each of them ends the transaction, and so does a dropped
+    /// future.
     pub fn get_for_update(&self, key: impl AsRef<[u8]>) -> TxnOperation<'_, Option<Bytes>> {
         Pending(self.0.get_for_update(copied(key)))
     }
 
-    /// Counts a range as read. For a caller that has read it from a [`Snapshot`] at the start
-    /// timestamp, and takes no pessimistic lock.
+    /// Adds a range to the reads that the commit validates. The caller has read the range from a [`Snapshot`] at the
+    /// start timestamp, and takes no pessimistic lock in this transaction.
     #[doc(hidden)]
     pub fn depend_on(&self, range: KeyRange) {
         if let Ok(open) = self.0.state.lock().open() {
@@ -121,7 +130,7 @@ impl Transaction {
         self.write(copied(key), Write::Put(copied(value)));
     }
 
-    /// Sets the value of a key that has none. Otherwise the commit fails with [`Error::AlreadyExists`].
+    /// Sets the value of a key that has none. If the key has a value, the commit fails with [`Error::AlreadyExists`].
     pub fn insert(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
         self.write(copied(key), Write::Insert(copied(value)));
     }
@@ -131,8 +140,11 @@ impl Transaction {
         self.write(copied(key), Write::Delete);
     }
 
-    /// Adds to a counter: an `i64` in 8 big-endian bytes. A missing key counts as zero. Adders of one key do not
-    /// conflict: each locks the key for its commit, or earlier if it reads the sum. A leased counter keeps its lease.
+    /// Adds to a counter: an `i64` in 8 big-endian bytes. A missing key counts as zero. A leased counter keeps its
+    /// lease.
+    ///
+    /// Transactions that add to the same key do not conflict. Each locks the key during its commit, or earlier if it
+    /// reads the sum.
     ///
     /// An overflow, or a value of another length, ends the transaction with [`Error::CannotAdd`].
     pub fn add(&self, key: impl AsRef<[u8]>, delta: i64) {
@@ -152,12 +164,13 @@ impl Transaction {
         self.0.cluster.closed.as_ref().map_or(Ok(()), |closed| closed.check(key))
     }
 
-    /// Whether a key is one of the servers' records, and this transaction must not write it.
+    /// Returns whether a key is one of the servers' own records, which this transaction must not write (T39).
     pub(crate) fn is_closed(&self, key: &[u8]) -> bool {
         self.0.cluster.closed.as_ref().is_some_and(|closed| closed.prefix_of(key).is_some())
     }
 
-    /// Ends a procedure's transaction without a commit, and gives its writes.
+    /// Ends the transaction of a stored procedure without a commit, and returns its writes, which the leader then
+    /// applies. Returns `None` if the transaction is no longer open.
     pub(crate) fn take_mutations(&self) -> Option<Vec<Mutation>> {
         let open = self.0.state.lock().leave(Phase::Committing)?;
         Some(open.buffer.into_mutations().into_iter().map(|(mutation, _)| mutation).collect())
@@ -172,15 +185,16 @@ impl Transaction {
         self.0.fail(error);
     }
 
-    /// Makes the writes visible, all at the timestamp that it returns. A transaction without writes and locks sends
-    /// nothing, and returns its start timestamp, or zero if it has none. The commit goes on if the future is dropped
-    /// after its first poll.
+    /// Makes the writes visible, and returns their common commit timestamp. A transaction without writes and locks
+    /// sends nothing, and returns its start timestamp, or zero if it has none. The commit continues in the background
+    /// if the future is dropped after its first poll.
     ///
     /// # Errors
     /// After [`Error::Undetermined`] the transaction may be committed, now or later. After any other error it never
     /// will be.
     pub fn commit(self) -> TxnOperation<'static, Timestamp> {
-        // The block delays the `Detached`: a commit that is dropped before its first poll must not begin.
+        // Create the `Detached` inside the async block, so that a commit which is dropped before its first poll never
+        // begins.
         let commit = async move {
             let _caller = Caller(&self.0);
             Detached::new(self.0.cluster.host().executor(), Arc::clone(&self.0).commit()).await
@@ -200,29 +214,31 @@ impl Transaction {
         Pending(rollback.boxed())
     }
 
-    /// The timestamp of the first snapshot. A transaction from `transact` takes it at its first read, or at its commit.
+    /// Returns the start timestamp, which is that of the first snapshot. A transaction from `transact` has none until
+    /// its first read or its commit.
     pub fn start_ts(&self) -> Option<Timestamp> {
         self.0.state.lock().start_ts
     }
 
-    /// The timestamp of the snapshot: the start timestamp, unless [`get_for_update`](Self::get_for_update) has moved it
-    /// forward.
+    /// Returns the timestamp of the present snapshot. That is the start timestamp, unless
+    /// [`get_for_update`](Self::get_for_update) has moved the snapshot forward.
     pub fn read_ts(&self) -> Option<Timestamp> {
         self.0.state.lock().read_ts()
     }
 
-    /// The result of a successful commit, for a clone that outlasts it.
+    /// Returns the commit timestamp after a successful commit. `commit` consumes the transaction, so call this on a
+    /// clone.
     pub fn commit_ts(&self) -> Option<Timestamp> {
         if let Phase::Committed(commit_ts, _) = self.0.state.lock().phase { Some(commit_ts) } else { None }
     }
 
-    /// The protocol of a successful commit with writes or locks.
+    /// Returns the protocol of a successful commit with writes or locks.
     pub fn protocol(&self) -> Option<Protocol> {
         if let Phase::Committed(_, protocol) = self.0.state.lock().phase { protocol } else { None }
     }
 
-    /// Commits or rolls back, by the result of a closure. `Continue` after a conflict or a deadlock: a new run may
-    /// succeed.
+    /// Commits if `result`, the result of the user's closure, is `Ok`, and rolls back otherwise. Returns `Continue`
+    /// after a conflict or a deadlock, because a retry in a new transaction may succeed.
     pub(crate) async fn conclude<T, E: From<Error>>(self, result: Result<T, E>) -> ControlFlow<Result<T, E>, E> {
         let error = match result {
             Ok(result) => match self.clone().commit().await {
@@ -231,14 +247,15 @@ impl Transaction {
             },
             Err(error) => error,
         };
-        // The transaction knows of its conflict, even if the closure has wrapped the error.
+        // Look at the transaction's own state, because the closure may have wrapped the conflict in an error of its
+        // own.
         let has_lost = matches!(&self.0.state.lock().phase, Phase::Failed(error) if error.is_conflict());
         self.rollback().await;
         if has_lost { ControlFlow::Continue(error) } else { ControlFlow::Break(Err(error)) }
     }
 }
 
-/// The caller of a commit.
+/// Lives as long as a caller waits for the commit. Dropping it marks the commit as abandoned.
 struct Caller<'a>(&'a TxnCore);
 
 impl Drop for Caller<'_> {

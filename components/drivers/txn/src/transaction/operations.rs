@@ -1,4 +1,5 @@
-//! The operations of a transaction: which of them the buffer answers, and which go to the cluster.
+//! The implementation of a transaction's reads, writes and commit. A read takes the transaction's own writes from the
+//! buffer, and all other keys from the snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,14 +20,15 @@ use crate::cluster::{ClusterSession, Direction, MAX_PARALLEL};
 use crate::error::Error;
 use crate::snapshot::{Pairs, Snapshot, through};
 
-/// The transaction behind its handles.
+/// The state that all clones of a `Transaction` share.
 pub struct TxnCore {
     pub cluster: ClusterSession,
     pub options: TxnOptions,
     pub state: Mutex<State>,
-    /// Locks are taken one at a time, so the primary key is locked before another lock names it.
+    /// Held during each request for a pessimistic lock. Locks are taken one at a time, so that the primary key is
+    /// locked before another lock refers to it.
     pub locking: futures::lock::Mutex<()>,
-    /// Whether the caller of the commit has gone.
+    /// Whether the caller of the commit has dropped its future.
     pub is_abandoned: AtomicBool,
 }
 
@@ -48,8 +50,8 @@ impl TxnCore {
         self.state.lock().open().map(work)
     }
 
-    /// Notes a read from the snapshot, for the validations. False if the snapshot has moved meanwhile: the read must be
-    /// repeated.
+    /// Adds a read from `snapshot` to the read set, if the transaction is serializable. Returns false if a lock has
+    /// moved the transaction's snapshot during the read. The read must then be repeated.
     fn note(&self, snapshot: &Snapshot, note: impl FnOnce(&mut Buffer)) -> Result<bool, Error> {
         let mut state = self.state.lock();
         let is_current = state.read_ts() == Some(snapshot.timestamp());
@@ -122,12 +124,13 @@ impl TxnCore {
             }
             loop {
                 let own = self.with_open(|open| open.buffer.scan(&range, limit, direction))?;
-                // Each own delete may hide one pair of the snapshot.
+                // Each key that the transaction has deleted may hide one pair of the snapshot, so read that many pairs
+                // more.
                 let wanted = limit.saturating_add(own.iter().filter(|(_, value)| value.is_none()).count());
                 let snapshot = self.snapshot().await?;
                 let stored = snapshot.read_range(range.clone(), wanted, direction).await?;
                 let pairs = merge(stored, own, limit, direction);
-                // The caller has learned nothing about the keys behind a full result.
+                // If the scan has reached its limit, the keys after its last pair do not count as read.
                 let seen = match pairs.last() {
                     _ if pairs.len() < limit => range.clone(),
                     Some((last, _)) => through(range.clone(), last, direction),
@@ -145,7 +148,7 @@ impl TxnCore {
         self.change(|buffer| buffer.write(key, write));
     }
 
-    /// A change that fails ends the transaction.
+    /// Changes the buffer of an open transaction. If the change fails, the transaction ends with that error.
     pub fn change(&self, change: impl FnOnce(&mut Buffer) -> Result<(), Error>) {
         if let Ok(Err(error)) = self.with_open(|open| change(&mut open.buffer)) {
             self.fail(error);
@@ -156,7 +159,8 @@ impl TxnCore {
         Owner { cluster: self.cluster.clone(), primary, start_ts, ttl: self.options.ttl(), has_met_dead_lock: false }
     }
 
-    /// Ends an open transaction. Its locks go at once: after a deadlock, other transactions wait for them.
+    /// Ends an open transaction with an error. Its locks are released at once, because after a deadlock other
+    /// transactions are waiting for them.
     pub fn fail(&self, error: Error) {
         let open = self.state.lock().leave(Phase::Failed(error));
         if let Some(open) = open {
@@ -227,7 +231,8 @@ impl TxnCore {
         let keys: Vec<Bytes> = mutations.iter().map(|(mutation, _)| mutation.key.clone()).collect();
         let (mut owner, for_update_ts) = match locks {
             Some(Locks { owner, for_update_ts, heartbeats, .. }) => {
-                // The commit has its own heartbeats, which end when it is not polled (T38).
+                // Stop the heartbeat task. The commit's future sends its own heartbeats, so the locks expire if nobody
+                // polls it (T38).
                 drop(heartbeats);
                 (owner, for_update_ts)
             }
@@ -246,8 +251,11 @@ impl TxnCore {
         Ok(Phase::Committed(commit_ts, Some(protocol)))
     }
 
-    /// The caller waits for the commit of the primary key, so a key that the own store leads saves a round trip (N7).
-    /// Only the first keys count: their prewrites leave at once, and heartbeats need the primary's lock.
+    /// Chooses the primary key of an optimistic transaction. The caller waits for the commit of that key, so a key
+    /// whose leader is in this process saves a network round trip (N7).
+    ///
+    /// Only the first `MAX_PARALLEL` keys are considered. Their prewrites are sent at once, and heartbeats work only
+    /// after the primary lock exists.
     fn primary<'a>(&self, keys: &'a [Bytes]) -> &'a Bytes {
         let is_near = |plain: &&Bytes| keys.len() == 1 || self.cluster.host().is_led_nearby(&key::encode(plain));
         keys.iter().take(MAX_PARALLEL).find(is_near).unwrap_or(&keys[0])
@@ -260,7 +268,7 @@ impl Drop for TxnCore {
     }
 }
 
-/// The first `limit` pairs of a scan, with the transaction's own keys over those of the snapshot.
+/// Lays the transaction's own keys over the stored pairs, and returns the first `limit` pairs in scan order.
 fn merge(stored: Pairs, own: Vec<(Bytes, Option<Bytes>)>, limit: usize, direction: Direction) -> Pairs {
     if own.is_empty() {
         return stored;

@@ -1,4 +1,7 @@
-//! A transaction as the owner of locks: it takes pessimistic locks, and keeps its primary lock alive.
+//! The requests that a transaction sends as the owner of locks: it takes pessimistic locks, and keeps its primary lock
+//! alive with heartbeats.
+//!
+//! A *range lock* is an advisory lock on key ranges, with which a starved transaction keeps other writers away (A2).
 
 use std::time::Duration;
 
@@ -13,22 +16,25 @@ use crate::cluster::{ClusterSession, UndeterminedFlag};
 use crate::error::Error;
 use crate::resolver::{TxnResolver, has_expired, is_pessimistic, resolve};
 
-/// Heartbeats end at this age, so a forgotten transaction does not hold its locks for ever.
+/// A transaction sends no heartbeats after this age, so that a forgotten transaction does not hold its locks for ever.
 const MAX_AGE: Duration = Duration::from_secs(3600);
-/// From so many keys on, a commit's locks live at least a second, and a millisecond for each key, up to a bound.
+/// A commit with at least this many keys gets a longer lock TTL: one second, plus a millisecond for each key.
 const LARGE_KEYS: usize = 1000;
-/// The requests that wait for a dead client's locks must outlast them.
+/// The bound of that longer TTL. If the client dies, its locks must expire before the requests that wait for them time
+/// out.
 const LONGEST_FITTED_TTL: Duration = Duration::from_secs(6);
-/// The longest wait in a store. Between two waits the client looks whether the lock's holder is alive.
+/// The longest time for which one request waits for a lock at the store. Between two such waits, the client checks
+/// whether the lock's holder is alive.
 const MAX_WAIT: Duration = Duration::from_secs(1);
-/// The least time between two requests for a held lock. A store with a full queue answers without a wait.
+/// The least time between two requests for a held lock. A store whose wait queue is full answers at once, and the
+/// client must not spin then.
 const MIN_ROUND: Duration = Duration::from_millis(10);
-/// In the protocol, zero means the store's own time to wait.
+/// The `wait_timeout` of a request that must not wait. In the protocol, zero would mean the store's default wait.
 const NO_WAIT: i64 = -1;
 
 /// The outcome of a request for a lock that does not wait.
 pub enum Tried {
-    /// The key's newest value, and the timestamp at which that value was read.
+    /// The key is locked now. The fields are its newest value, and the timestamp at which that value was read.
     Locked(Bytes, Timestamp),
     /// Another transaction holds the key.
     Held,
@@ -36,20 +42,21 @@ pub enum Tried {
     Absent,
 }
 
-/// The names that all locks of a transaction carry.
+/// The identity and the TTL that all locks of a transaction carry.
 #[derive(Clone)]
 pub struct Owner {
     pub cluster: ClusterSession,
     pub primary: Bytes,
     pub start_ts: Timestamp,
     pub ttl: Duration,
-    /// Whether the last lock in the way belonged to no running transaction. The next one may be dead too, so no request
-    /// waits for it.
+    /// Whether the last lock in the way belonged to a transaction that had ended or expired. The next lock may be such
+    /// a leftover too, so the next request does not wait at the store.
     pub has_met_dead_lock: bool,
 }
 
 impl Owner {
-    /// Whether the commit timestamp must come from the oracle, and not from a store's computation (E1).
+    /// Returns whether the commit timestamp must come from the TSO, so that no other commit shares it. A timestamp that
+    /// a store computes may be shared, and could not serve as an etcd revision (E1).
     pub fn is_unique(&self) -> bool {
         self.cluster.has_unique_commits && !types::planted!("revision-computed")
     }
@@ -58,14 +65,16 @@ impl Owner {
         TxnResolver { cluster: &self.cluster, primary: &self.primary, start_ts: self.start_ts }
     }
 
-    /// The heartbeats of a large commit wait behind its own prewrites (A4).
+    /// Raises the lock TTL for a commit of many keys, whose heartbeats queue at the store behind its own prewrites
+    /// (A4).
     pub fn fit_ttl(&mut self, keys: usize) {
         if keys >= LARGE_KEYS {
             self.ttl = self.ttl.max(Duration::from_millis(1000 + keys as u64).min(LONGEST_FITTED_TTL));
         }
     }
 
-    /// The time to live of a lock that is written now. It counts from the start timestamp.
+    /// Returns the TTL for a lock that is written now. A lock's TTL counts from the start timestamp, so it includes the
+    /// transaction's age.
     pub fn ttl_ms(&self) -> u64 {
         u64::try_from(self.age().saturating_add(self.ttl).as_millis()).unwrap_or(u64::MAX)
     }
@@ -80,7 +89,8 @@ impl Owner {
             let host = self.cluster.host();
             let mut sent = host.now();
             loop {
-                // From the last call, and not from its answer: on a slow disk that answer takes a third too.
+                // Count the interval from when the last heartbeat was sent, and not from its answer. On a slow disk,
+                // the answer alone may take a third of the TTL.
                 host.executor().sleep_until(sent + self.ttl / 3).await;
                 sent = host.now();
                 if self.age() > MAX_AGE {
@@ -92,9 +102,11 @@ impl Owner {
                     advise_lock_ttl: self.ttl_ms(),
                     ..Default::default()
                 };
-                // The lock may not exist yet. If it is lost, the prewrite takes it again, or fails.
+                // A failure is harmless. The lock may not exist yet. If it is lost, the prewrite takes it again, or
+                // fails.
                 let result = self.cluster.with_timeout(self.ttl / 3).call(&self.primary, request).await;
-                // A closed store refuses at once, and its sleeps end at once: this loop would never yield.
+                // Stop at a closed store. It refuses at once and its timers fire at once, so this loop would never
+                // yield.
                 if let Err(Error::Request(RequestError::Invalid { .. })) = result {
                     return std::future::pending().await;
                 }
@@ -107,7 +119,8 @@ impl Owner {
     /// The first try needs no new timestamp: the store refuses the lock if the key has a version above `for_update_ts`.
     /// A key must be locked only once: a second lock would hide the loss of the first one (T31).
     ///
-    /// The store serves older transactions first. After each commit of theirs `time` begins again, up to `last_moment`.
+    /// The call waits for `time`. The store gives the lock to older transactions first. Each time one of them commits
+    /// the key, the wait of `time` begins again, but no such extension goes beyond `last_moment`.
     pub async fn lock(
         &mut self,
         key: &Bytes,
@@ -126,7 +139,8 @@ impl Owner {
             let Some(error) = response.errors.pop() else {
                 return Ok((value_in(response), for_update_ts));
             };
-            // A wait could close a cycle: the range lock's owner may wait for a lock of this transaction (A2).
+            // Do not wait for a range lock. Its owner may be waiting for a lock of this transaction, which would be a
+            // deadlock (A2).
             if is_range_locked(&error) {
                 return Err(Error::of_key(error));
             }
@@ -152,8 +166,8 @@ impl Owner {
         }
     }
 
-    /// Takes the locks of the first of some sorted keys, as far as they share a region, without a wait. Returns their
-    /// newest values. After `None` a key has refused, and the keys before it may be locked (T25).
+    /// Locks those of the sorted `keys` that share a region with the first one, without waiting. Returns their newest
+    /// values, or `None` if a key was refused. The keys before the refused one may be locked then (T25).
     pub async fn lock_all(
         &self,
         keys: &[Bytes],
@@ -200,18 +214,21 @@ impl Owner {
                 break Tried::Held;
             }
         };
-        // A late copy of the request may still lock the key, and that lock would take the place of a prewrite's check.
+        // If a try had no answer, it may still arrive and lock the key. A later prewrite of the key would take that
+        // lock as proof that there is no conflict, and skip its check. So the transaction must end (T34).
         if undetermined.is_set() { Err(Error::Conflict { key: key.clone() }) } else { Ok(refusal) }
     }
 
-    /// Whether a scan skips the key of a lock. If not, another try has a chance.
+    /// Returns whether a running transaction holds this lock, so that a scan skips its key. If not, another try may get
+    /// the key.
     async fn is_held(&self, lock: LockInfo) -> Result<bool, Error> {
-        // A transaction that has ended leaves no pessimistic lock, unless its client has died. So a young lock needs no
-        // question.
+        // A transaction removes its pessimistic locks when it ends, unless its client has died. So such a lock counts
+        // as held until it expires, without a status check.
         if is_pessimistic(&lock) && self.cluster.oracle().estimate().is_some_and(|now| !has_expired(&lock, now)) {
             return Ok(true);
         }
-        // An async commit returns to its caller before its locks go. That caller expects the scan to find the key.
+        // An async commit returns to its caller before its locks are gone. That caller expects a later scan to find the
+        // key, so the scan waits for such a lock instead of skipping it.
         let may_have_returned = lock.use_async_commit && lock.lock_type != Op::Del as i32;
         let is_running = !resolve(&self.cluster, vec![lock], Timestamp::ZERO).await?.is_empty();
         if is_running && may_have_returned {
@@ -245,6 +262,7 @@ fn value_in(mut response: PessimisticLockResponse) -> Option<Bytes> {
     response.values.pop().filter(|_| response.not_founds.first() == Some(&false))
 }
 
+/// Returns whether a range lock has refused the request. The store reports that as a conflict without a timestamp.
 fn is_range_locked(error: &KeyError) -> bool {
     error.conflict.as_ref().is_some_and(|conflict| conflict.conflict_ts == 0)
 }

@@ -1,4 +1,4 @@
-//! The first phase of a commit: each key gets a lock with its new value (T22).
+//! The prewrites, which are the first phase of a commit: each key gets a lock with its new value (T22).
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,17 +22,17 @@ pub struct Prewrite<'a> {
     /// The keys of the mutations, sorted.
     pub keys: &'a [Bytes],
     pub mutations: &'a [(Mutation, PessimisticAction)],
-    /// Zero in a transaction without pessimistic locks.
+    /// The largest timestamp at which a pessimistic lock has read its key. Zero without pessimistic locks.
     pub for_update_ts: Timestamp,
     pub min_commit_ts: Timestamp,
     pub protocol: Protocol,
     pub undetermined: &'a UndeterminedFlag,
 }
 
-/// How prewrites have succeeded.
+/// The result of prewrites that have not failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Prewritten {
-    /// By a one-phase commit or by async locks, the transaction is committed at this timestamp.
+    /// The transaction is committed at this timestamp, by one-phase commit or async commit.
     Committed(Timestamp),
     /// The keys are locked, and the primary key must be committed.
     Locked,
@@ -41,7 +41,8 @@ pub enum Prewritten {
 }
 
 impl Prewritten {
-    /// The result of two batches. One lock that is not async makes the whole commit two-phase.
+    /// Combines the results of two batches. If a store has declined async commit for one batch, the whole commit needs
+    /// a second phase.
     fn and(self, other: Self) -> Self {
         match (self, other) {
             (Self::Committed(one), Self::Committed(other)) => Self::Committed(one.max(other)),
@@ -52,8 +53,8 @@ impl Prewritten {
 }
 
 impl Prewrite<'_> {
-    /// Prewrites all batches. After a failure no new request leaves, but those in flight are awaited: the clean-up must
-    /// come behind them.
+    /// Prewrites all batches, which are ranges of indices into `keys`. After a failure no new request is sent. The
+    /// requests in flight are still awaited, or their locks could be written after the clean-up.
     pub async fn run(&self, batches: Vec<Range<usize>>) -> Result<Prewritten, Error> {
         let has_failed = &AtomicBool::new(false);
         let call = |batch| async move {
@@ -105,7 +106,8 @@ impl Prewrite<'_> {
             txn_size: self.keys.len() as u64,
             for_update_ts: self.for_update_ts.get(),
             min_commit_ts: self.min_commit_ts.get(),
-            // A store that cannot commit at exactly this timestamp locks the keys for a second phase (E1).
+            // An etcd revision must be exactly this timestamp from the TSO. A store that cannot commit at it only locks
+            // the keys, and a second phase follows (E1).
             max_commit_ts: if try_one_pc && self.owner.is_unique() { self.min_commit_ts.get() } else { 0 },
             use_async_commit,
             try_one_pc,
@@ -122,9 +124,11 @@ impl Prewrite<'_> {
         Some(request)
     }
 
-    /// Returns when another try has a chance. The graph of waits does not see this wait, so the wait must close no
-    /// cycle. It is only for an older transaction that is in its own commit, and that transaction waits only for
-    /// still older ones.
+    /// Resolves or waits for the locks that a prewrite has met, and returns when another try may succeed.
+    ///
+    /// The deadlock detector does not see this wait, so the wait must never form a cycle. A prewrite therefore waits
+    /// only for an older transaction that is in its own commit, and that one waits only for still older ones. Any other
+    /// live lock is a conflict.
     async fn wait_for_locks(&self, errors: Vec<KeyError>, resolver: &mut LockResolver<'_>) -> Result<(), Error> {
         let locks = errors.into_iter().map(Error::lock_in).collect::<Result<Vec<_>, _>>()?;
         let may_wait = |lock: &LockInfo| lock.lock_version < self.owner.start_ts.get() && !is_pessimistic(lock);

@@ -1,4 +1,8 @@
-//! The runs of one transaction, until it has won (T22, T37, A4).
+//! The retry loop of `transact`. Each attempt is a *run*: a new transaction that executes the user's closure (T22).
+//!
+//! Two means keep a transaction from losing its conflicts for ever. By default, it waits in the *key queue* of the key
+//! at which it has lost, so that the transactions of this process write that key one at a time (T37). With the option
+//! `range_locks`, it instead takes an advisory lock on all keys that its earlier runs have used (A4).
 
 use std::pin::pin;
 use std::time::Duration;
@@ -16,26 +20,28 @@ use crate::error::Error;
 use crate::range_lock::{Mode, RangeLock};
 use crate::ranges::joined;
 
-/// After each of so many losses, a transaction with range locks gets a new timeout, and locks that live twice as long.
-/// One that has waited in a crowd gets the new timeout too.
+/// The number of conflicts after which a transaction gets a new timeout. This applies to a transaction with range
+/// locks, whose lock TTL also doubles each time, and to one that has waited in a key queue for a pessimistic lock.
 const FAVOURED_LOSSES: u32 = 3;
-/// A run with less time gives way to no other one: it might get no further run.
+/// A run yields to queued transactions only if it has at least this much time left. With less, it might get no further
+/// run.
 const TIME_TO_GIVE_WAY: Duration = Duration::from_millis(100);
 
-/// Begins the runs of a transaction. Drop it as soon as the outcome is known: other writers may wait for that.
+/// Begins the runs of a transaction, and pauses between them. Drop it as soon as the outcome is known, because other
+/// writers may be waiting for its range lock or its queue slot.
 pub struct Runs<'a> {
     cluster: &'a ClusterSession,
     options: TxnOptions,
     retry: Retry<'a>,
     losses: u32,
-    /// The keys that the next run locks.
+    /// The ranges on which the next run takes a range lock.
     ranges: Vec<KeyRange>,
     lock: Option<RangeLock>,
-    /// The written key of the last conflict, until the transaction queues there.
+    /// The written key at which the last run had its conflict. It is cleared when the transaction queues for that key.
     lost_at: Option<Bytes>,
-    /// Whether the last closure has read nothing. Its commit then takes the start timestamp.
+    /// Whether the last run's closure has read nothing. Such a run takes its start timestamp only in its commit.
     is_blind: bool,
-    /// A transaction queues once, and keeps its turn to the end.
+    /// The slot in a key queue. A transaction queues only once, and keeps the slot for all its further runs.
     turn: Option<Turn<'a>>,
 }
 
@@ -54,15 +60,16 @@ impl<'a> Runs<'a> {
         }
     }
 
-    /// Lets all further runs lock these keys too.
+    /// Adds ranges to the range lock of all further runs.
     pub fn lock(&mut self, ranges: Vec<KeyRange>) {
         self.ranges = joined([std::mem::take(&mut self.ranges), ranges].concat());
     }
 
-    /// The next run. It has no start timestamp yet, so that timestamp lies above all writes that it has waited for.
+    /// Takes the range lock, if there is one, and returns the transaction for the next run. That transaction has no
+    /// start timestamp yet, so its timestamp will lie above all writes that it has waited for.
     ///
     /// # Errors
-    /// When the range lock does not stand within the timeout.
+    /// When the range lock is not granted within the timeout.
     pub async fn begin(&mut self) -> Result<Transaction, Error> {
         let mut cluster = self.cluster.clone();
         if !self.ranges.is_empty() {
@@ -72,14 +79,18 @@ impl<'a> Runs<'a> {
         Ok(Transaction::new(cluster, self.options.clone(), None))
     }
 
-    /// Notes that a run's closure has succeeded. Says whether the run needs [`give_way`](Self::give_way).
+    /// Records that a run's closure has succeeded. Returns whether [`give_way`](Self::give_way) must be called before
+    /// the commit.
     pub(crate) fn may_meet_crowd(&mut self, txn: &Transaction) -> bool {
         self.is_blind = txn.start_ts().is_none();
         self.may_queue() && (self.lost_at.is_some() || self.cluster.crowds().has_losers())
     }
 
-    /// Lets the transactions go first that wait for a key which this run writes. New transactions would starve them.
-    /// A run that has read nothing waits here. Any other first run ends with a conflict, and waits before its next run.
+    /// Yields to the transactions that are queued for a key which this run writes. Otherwise new transactions would
+    /// starve them.
+    ///
+    /// A run that has read nothing waits in the queue here, and commits afterwards. A run that has read would have a
+    /// stale snapshot by then. So if it is the first run, it ends with a conflict, and queues before the next run.
     pub(crate) async fn give_way(&mut self, txn: &Transaction) {
         let crowds = self.cluster.crowds();
         let is_wanted = |key: &&Bytes| crowds.has_waiting_loser(key);
@@ -111,7 +122,7 @@ impl<'a> Runs<'a> {
         }
     }
 
-    /// Takes a run that has ended with a conflict, and pauses.
+    /// Records that a run has ended with a conflict, and waits until the next run may begin.
     ///
     /// # Errors
     /// `conflict`, if there is no time for another run.
@@ -124,7 +135,8 @@ impl<'a> Runs<'a> {
         if self.options.range_locks {
             self.lock(std::mem::take(&mut txn.0.state.lock().footprint));
             if self.losses <= FAVOURED_LOSSES {
-                // A resolver may have taken a slow commit for a dead one.
+                // The conflict may mean that the commit was slow, so that its locks expired and another client rolled
+                // it back.
                 self.options.lock_ttl = Some(self.options.ttl().saturating_mul(2));
                 self.retry = self.cluster.retry();
             }
@@ -133,7 +145,8 @@ impl<'a> Runs<'a> {
         }
         during(Phase::Conflict, pin!(self.retry.pause_or(conflict))).await?;
         self.lost_at = txn.0.state.lock().lost_at.take();
-        // A closure that reads nothing may be slow without harm, so it runs outside of the turn.
+        // A closure that reads nothing cannot become stale, however slow it is. So it runs without blocking the queue,
+        // and the transaction queues just before its commit.
         if self.may_queue()
             && !self.is_blind
             && let Some(key) = self.lost_at.take()

@@ -1,4 +1,4 @@
-//! The life of a transaction: open, committing, ended.
+//! The state of a transaction, and its phases: open, committing, and then committed or failed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,23 +15,24 @@ use crate::error::Error;
 use crate::lease_records::{LeaseId, SharedLease};
 
 pub struct State {
-    /// `None` until the first read, lock or commit of a transaction from `transact`.
+    /// The start timestamp. A transaction from `transact` has none until its first read, lock or commit.
     pub start_ts: Option<Timestamp>,
-    /// The timestamp of the snapshot, after a lock has moved it (T24).
+    /// The timestamp of the snapshot, if a pessimistic lock has moved it forward from the start timestamp (T24).
     pub moved_to: Option<Timestamp>,
     pub phase: Phase,
-    /// What a transaction with range locks has used, once it has ended.
+    /// All ranges that the transaction has read, locked or written. It is filled when a transaction with the option
+    /// `range_locks` ends, so that its retry can lock them.
     pub footprint: Vec<KeyRange>,
     /// The written key at which the commit has had a conflict.
     pub lost_at: Option<Bytes>,
-    /// Whether it has got a lock after a wait behind other transactions of its process (T37).
+    /// Whether the transaction has got a lock after waiting behind other transactions of this process (T37).
     pub has_queued: bool,
 }
 
 pub enum Phase {
     Open(Open),
     Committing,
-    /// Without a protocol if the transaction has neither written nor locked.
+    /// The commit timestamp and the protocol. There is no protocol if the transaction has neither written nor locked.
     Committed(Timestamp, Option<Protocol>),
     Failed(Error),
 }
@@ -40,35 +41,36 @@ pub enum Phase {
 pub struct Open {
     pub buffer: Buffer,
     pub locks: Option<Locks>,
-    /// Keys that may have a lock of which the buffer does not know. Their requests have been answered.
+    /// The keys of lock requests that were answered. A refused request may have locked some of its keys, so these keys
+    /// may have a lock that the buffer does not know.
     pub asked: Vec<Bytes>,
     /// Whether the commit has begun to take its locks.
     pub is_committing: bool,
     /// The leases that `put_for` has granted in this transaction.
     pub shared_leases: Vec<SharedLease>,
-    /// The lease of `put_for` for each time to live, so that such keys end together (X14).
+    /// The lease that `put_for` uses for each TTL, so that keys with the same TTL expire together (X14).
     pub lease_by_ttl: BTreeMap<Duration, LeaseId>,
 }
 
-/// The pessimistic locks of a transaction. The first key is the primary key, and stays so: a failed lock ends the
-/// transaction.
+/// The pessimistic locks of a transaction. The first locked key is the primary key. It never changes, because a failed
+/// request for a lock ends the transaction.
 pub struct Locks {
     pub owner: Owner,
     /// The largest timestamp at which a locked key was read.
     pub for_update_ts: Timestamp,
     /// The sorted keys of a request without an answer. Their locks may exist, or may still come.
     pub pending: Vec<Bytes>,
-    /// Heartbeats go on until this is dropped.
+    /// The task that sends heartbeats for the primary lock runs until this sender is dropped.
     pub heartbeats: Option<oneshot::Sender<()>>,
 }
 
 impl State {
-    /// The timestamp of the snapshot.
+    /// Returns the timestamp of the present snapshot.
     pub fn read_ts(&self) -> Option<Timestamp> {
         self.moved_to.or(self.start_ts)
     }
 
-    /// The transaction's data, or the reason why it takes no more operations.
+    /// Returns the data of an open transaction, or the reason why it takes no more operations.
     pub fn open(&mut self) -> Result<&mut Open, Error> {
         match &mut self.phase {
             Phase::Open(open) => Ok(open),
@@ -77,7 +79,8 @@ impl State {
         }
     }
 
-    /// Moves an open transaction to another phase, and gives its data. Any other phase stays.
+    /// Moves an open transaction to the phase `next`, and returns its data. Does nothing if the transaction is not
+    /// open.
     pub fn leave(&mut self, next: Phase) -> Option<Open> {
         let open = std::mem::take(self.open().ok()?);
         self.phase = next;
@@ -86,8 +89,8 @@ impl State {
 }
 
 impl Open {
-    /// Fails if the caller has dropped a request for a lock. That lock may exist, and would pass the check of its key's
-    /// prewrite.
+    /// Fails if the caller has dropped an unanswered request for a lock. That lock may exist, and the key's prewrite
+    /// would then skip its check for conflicts.
     pub fn check_locks(&self) -> Result<(), Error> {
         match &self.locks {
             Some(locks) if !locks.pending.is_empty() => Err(Error::aborted(
@@ -97,20 +100,22 @@ impl Open {
         }
     }
 
-    /// The same before the prewrites. A clone may have replaced an add after a request for its lock.
+    /// Like `check_locks`, but also fails if a key of `asked` is not locked in the buffer. That happens if a request
+    /// for the lock of a counter was refused, and a clone has then overwritten the counter. The commit calls this
+    /// before its prewrites.
     pub fn check_all_locks(&self) -> Result<(), Error> {
         let unknown = self.asked.iter().find(|key| !self.buffer.is_locked(key));
         unknown.map_or_else(|| self.check_locks(), |key| Err(Error::Conflict { key: key.clone() }))
     }
 
-    /// The request for the pending locks has ended at its store.
+    /// Records that the store has answered the request for the pending locks.
     pub fn note_answer(&mut self) {
         if let Some(locks) = &mut self.locks {
             self.asked.append(&mut locks.pending);
         }
     }
 
-    /// The work that frees the pessimistic locks, if there are any. If it fails, the locks expire.
+    /// Returns the future that releases the pessimistic locks, if there are any. If it fails, the locks expire.
     pub fn release(self) -> Option<BoxFuture<'static, ()>> {
         let Locks { owner, pending, .. } = self.locks?;
         let mut keys = self.buffer.locked_keys();
@@ -119,7 +124,8 @@ impl Open {
         keys.dedup();
         Some(Box::pin(async move {
             let _ = owner.resolver().unlock(&keys).await;
-            // The release may have overtaken a request for a lock. A rollback record refuses that request (T38).
+            // An unanswered request for a lock may arrive after the release. A rollback record makes the store refuse
+            // it (T38).
             let _ = owner.resolver().bar(&pending).await;
         }))
     }

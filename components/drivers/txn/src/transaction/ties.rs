@@ -1,5 +1,9 @@
-//! Ties: the attachments of keys to leases. Before a commit, the records of leases are updated to match the last write
-//! of each key (X14).
+//! Keeps the attachments of keys to leases correct. Before a commit, the lease records of each affected key are updated
+//! to match the transaction's last write of that key (X14).
+//!
+//! An attached key has two records, which are ordinary keys. Its `ownership` record names the lease, and has a hash of
+//! the value. Its `listed` record is the entry in the lease's list of keys, and names the transaction that wrote the
+//! key. A *counter* is a key that the transaction has only added to; it keeps its lease.
 
 use bytes::Bytes;
 use types::Timestamp;
@@ -29,10 +33,11 @@ impl TxnCore {
                 _ => {}
             }
         }
-        // The counters are locked, so this timestamp shows their last writes.
+        // The counters are locked, so a read at the timestamp of the locks shows their latest leases.
         let locked_at = self.with_open(|open| open.locks.as_ref().map_or(start_ts, |locks| locks.for_update_ts))?;
         for (key, lease) in leased(&Snapshot::new(self.cluster.clone(), locked_at), counters).await? {
-            // Without these locks the records would conflict with those of the adder before.
+            // Lock the records too. The previous transaction that added to this counter has also written them, and an
+            // optimistic write would conflict with that.
             if lease_in(self.get_for_update(records.ownership(&key)).await?) == Some(lease) {
                 self.get_for_update(records.listed(lease, &key)).await?;
                 self.write_records(&key, lease, start_ts)?;

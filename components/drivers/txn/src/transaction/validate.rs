@@ -1,5 +1,5 @@
-//! Checks that the reads of a serializable transaction still hold at a later timestamp: that of a lock, or of its
-//! commit (T24).
+//! Validates the reads of a serializable transaction: checks that no other transaction has changed them up to a later
+//! timestamp. That is the commit timestamp, or the timestamp to which a pessimistic lock moves the snapshot (T24).
 
 use bytes::Bytes;
 use futures::StreamExt;
@@ -12,9 +12,11 @@ use crate::error::Error;
 use crate::ranges::{message, span, within};
 use crate::resolver::LockResolver;
 
-/// Fails with a conflict if another transaction has changed one of the sorted ranges after `from`, or may still change
-/// it by `to`. A transaction that has prewritten must give its start timestamp as `from`, which then names its own
-/// locks. Only such a transaction `may_wait` for the locks of older ones.
+/// Fails with a conflict if another transaction has changed one of the sorted ranges after `from`, or may still commit
+/// a change at or before `to`.
+///
+/// A transaction that has prewritten must pass its start timestamp as `from`, because the store recognises its own
+/// locks by that. Only such a transaction may set `may_wait`, which lets it wait for the locks of older transactions.
 pub async fn validate(
     cluster: &ClusterSession,
     ranges: &[KeyRange],
@@ -28,7 +30,7 @@ pub async fn validate(
     in_parallel(MAX_PARALLEL, checks).collect::<Vec<_>>().await.into_iter().collect()
 }
 
-/// The ranges begin in one region, but may reach into others.
+/// Validates ranges that all begin in one region. They may reach into further regions.
 async fn validate_batch(
     cluster: &ClusterSession,
     ranges: &[KeyRange],
@@ -46,7 +48,8 @@ async fn validate_batch(
         let (response, beyond) = cluster.call_range::<ValidateRequest>(range, Direction::Forward, &request).await?;
         match response.error.map(Error::lock_in).transpose()? {
             None => rest = beyond,
-            // Two transactions may each have locked what the other one has read. Only the older one gives up then.
+            // Two committing transactions may each have locked a key that the other has read. The younger one waits,
+            // and the older one fails, so that exactly one of them gives up.
             Some(lock) if may_wait && lock.lock_version < from.get() => Box::pin(resolver.resolve(vec![lock])).await?,
             Some(lock) => return Err(Error::Conflict { key: lock.key }),
         }
