@@ -1,4 +1,4 @@
-//! The names that the crates `raftyard` and `raftyard-db` both have.
+//! The public API that the crates `raftyard` and `raftyard-db` both re-export.
 
 pub use bytes::Bytes;
 pub use types::{ErrorCode, ErrorKind, KeyRange, RequestError, Timestamp, Ttl};
@@ -9,8 +9,8 @@ pub use crate::{
     Transaction, TxnOperation, TxnOptions, TypedRange,
 };
 
-/// Keys that go away by themselves, locks and elections: see [`Database::lease`], [`Database::lock`] and
-/// [`Database::election`].
+/// Leases, which make keys expire, and the locks and elections that are built on them: see [`Database::lease`],
+/// [`Database::lock`] and [`Database::election`].
 pub mod leases {
     #[doc(hidden)]
     pub use crate::LeaseLoss as Loss;
@@ -19,7 +19,7 @@ pub mod leases {
     };
 }
 
-/// The changes of keys: see [`Database::watch`].
+/// Watches, which deliver the changes of keys: see [`Database::watch`].
 pub mod watch {
     #[doc(hidden)]
     pub use crate::watch::Watch as TypedWatch;

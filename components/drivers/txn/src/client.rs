@@ -1,4 +1,5 @@
-//! The way in: transactions, snapshots, and the operations of tools.
+//! `Client`, the entry point for servers and tools: transactions, snapshots, range deletes, lock listings and GC.
+//! Programs use it through `Database`. The *oracle* is the timestamp oracle (TSO), which also keeps the GC safe points.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -23,16 +24,16 @@ use crate::resolve_locks::{OldLocks, resolve_locks};
 use crate::snapshot::{Snapshot, Versioned};
 use crate::transaction::{Isolation, Runs, Transaction, TxnOptions};
 
-/// Most keys that one transaction of a range's deletion removes: as many as fit one request (T22).
+/// The most keys that one transaction of `delete_range` deletes. This many fit one request (T22).
 const DELETES_AT_ONCE: usize = 512;
 
-/// The pause between two looks at the work that ends locks.
+/// How often `finish` checks whether the background work that removes locks has ended.
 const FINISH_PAUSE: Duration = Duration::from_millis(1);
 
-/// Runs transactions on a cluster. Cheap to clone; clones share their questions to the oracle, and what they know of
-/// regions.
+/// Runs transactions on a cluster. A client is cheap to clone. Clones batch their requests to the TSO together, and
+/// share the region cache.
 ///
-/// All keys and ranges are plain. An empty end of a range means "no end".
+/// All keys and ranges are the user's plain keys, without the MVCC encoding. An empty end of a range means "no end".
 #[derive(Clone)]
 pub struct Client {
     cluster: ClusterSession,
@@ -50,26 +51,31 @@ pub struct HeldLock {
 }
 
 impl Client {
-    /// A client with a timeout of 10 s.
+    /// Returns a client with a timeout of 10 s.
     pub fn new(host: Host<Mvcc>, oracle: Arc<dyn Oracle>) -> Self {
         Self::of_member(host, oracle, Box::new(|| None))
     }
 
-    /// The same at an embedded store. Its errors say when a new cluster waits for members.
+    /// Like `new`, for a client in an embedded store. While a new cluster still waits for members, the client's errors
+    /// say so.
     pub fn of_member(host: Host<Mvcc>, oracle: Arc<dyn Oracle>, missing_members: MissingMembers) -> Self {
         Self { cluster: ClusterSession::new(host, oracle, missing_members) }
     }
 
-    /// The same client with another timeout. It bounds each request with its repeats, each wait for a lock, and the
-    /// time in which [`transact`](Self::transact) begins new runs. An operation that makes progress, such as a large
-    /// commit, may take longer. A wait for a busy key lasts up to twelve timeouts while others get that key.
+    /// Returns the same client with another timeout. The timeout bounds each request with its retries, each wait for a
+    /// lock, and the time in which [`transact`](Self::transact) begins new attempts. An operation that makes progress,
+    /// such as a large commit, may take longer. A wait for a hot key lasts up to twelve timeouts, as long as other
+    /// transactions keep getting that key.
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         Self { cluster: self.cluster.with_timeout(timeout) }
     }
 
-    /// The same client, whose commits never share a timestamp with each other (E1). It takes no async commit, and a
-    /// one-phase commit becomes a two-phase commit if a newer read has reached the region first. Its timestamps fit
+    /// Returns the same client with *unique commits*: no two of its commits share a timestamp, so each can serve as an
+    /// etcd revision (E1).
+    ///
+    /// Such a client never uses async commit. Its one-phase commit becomes a two-phase commit if a read with a newer
+    /// timestamp has reached the region first. The logical part of its timestamps is below
     /// [`LOGICAL_BOUND`](crate::LOGICAL_BOUND).
     #[must_use]
     pub fn with_unique_commits(&self) -> Self {
@@ -79,7 +85,7 @@ impl Client {
         Self { cluster }
     }
 
-    /// The newest timestamp at which a client with unique commits has read or written.
+    /// Returns the newest timestamp at which a client with unique commits has read or written.
     pub fn newest_timestamp(&self) -> Timestamp {
         Timestamp(self.cluster.newest.load(Ordering::Relaxed))
     }
@@ -98,12 +104,13 @@ impl Client {
         self
     }
 
-    /// The prefix of the records of leases, if this client has leases.
+    /// Returns the key prefix under which leases are stored, if this client has leases.
     pub fn lease_prefix(&self) -> Option<&Bytes> {
         self.cluster.lease_records().ok().map(|records| records.prefix())
     }
 
-    /// Whether a command or a range lock has met a store of release 0.3 within the last ten seconds.
+    /// Returns whether a store of release 0.3 has refused a stored procedure or a range lock within the last ten
+    /// seconds.
     pub fn has_met_old_store(&self) -> bool {
         self.cluster.has_met_old_store()
     }
@@ -117,7 +124,7 @@ impl Client {
         }
     }
 
-    /// The client's host.
+    /// Returns the client's host, which provides the time, spawns tasks and routes requests.
     pub fn host(&self) -> &Host<Mvcc> {
         self.cluster.host()
     }
@@ -126,7 +133,7 @@ impl Client {
         &self.cluster
     }
 
-    /// A new timestamp. A snapshot at it has every transaction whose commit has returned before this call.
+    /// Returns a new timestamp. A snapshot at it includes every transaction whose commit has returned before this call.
     ///
     /// # Errors
     /// When the oracle gives none within the timeout.
@@ -134,7 +141,8 @@ impl Client {
         self.cluster.timestamp().await
     }
 
-    /// Takes start timestamps ahead, so that the commands of the next second need no question for theirs (N7).
+    /// Prefetches start timestamps, so that the calls of stored procedures in the next second need no request to the
+    /// TSO (N7).
     ///
     /// # Errors
     /// When the oracle gives none within the timeout.
@@ -144,12 +152,12 @@ impl Client {
         Ok(())
     }
 
-    /// About the time since a timestamp, without a question to the oracle.
+    /// Estimates the time since a timestamp, without a request to the TSO.
     pub fn age_of(&self, timestamp: Timestamp) -> Duration {
         self.cluster.oracle().estimate().map_or(Duration::ZERO, |now| now.since(timestamp))
     }
 
-    /// The cluster's safe points.
+    /// Returns the cluster's safe points.
     ///
     /// # Errors
     /// When the oracle does not answer within the timeout.
@@ -157,7 +165,8 @@ impl Client {
         self.cluster.safe_points().await
     }
 
-    /// Sets the history point, or raises it (E15).
+    /// Sets or raises the *history point*: the GC safe point for the keys of the etcd gateway, whose old revisions are
+    /// kept until they are compacted (E15).
     ///
     /// # Errors
     /// When the oracle does not answer.
@@ -165,8 +174,9 @@ impl Client {
         Ok(self.cluster.oracle().advance_history(to).await?)
     }
 
-    /// A timestamp just below the cluster's first one, which no other cluster has (W21). Zero in a cluster that release
-    /// 0.3 or an earlier one has made, and under pd-server.
+    /// Returns the cluster's *birth*: a timestamp just below its first one, which tells it from other clusters with the
+    /// same id (W21). The birth is zero in a cluster that release 0.3 or an earlier one has created, and under
+    /// pd-server.
     ///
     /// # Errors
     /// When the oracle does not answer within the timeout.
@@ -174,7 +184,7 @@ impl Client {
         Ok(self.cluster.oracle().birth(self.cluster.deadline()).await?)
     }
 
-    /// Divides a range by the regions as they are known.
+    /// Splits a range at the borders of regions, according to the region cache.
     ///
     /// # Errors
     /// When a region is not found within the timeout.
@@ -182,7 +192,8 @@ impl Client {
         self.cluster.parts(range).await
     }
 
-    /// A number that rises with each recovery of a part of a range (U4).
+    /// Returns a number that rises whenever a region of the range is recovered after the loss of its quorum. Such a
+    /// recovery may lose writes. It raises the region's version by a large step, which this call counts (U4).
     ///
     /// # Errors
     /// When a region does not answer within the timeout.
@@ -191,7 +202,7 @@ impl Client {
         let mut rest = mvcc::key::encode_range(&range.start, &range.end);
         let mut version = 0;
         loop {
-            // Each answer confirms the version of its region.
+            // The request itself does not matter. Any answer confirms that the cached version of the region is current.
             let (region, _) = cluster.call_stored(rest.start, &UndeterminedFlag::default(), WaitsRequest {}).await?;
             version = version.max(region.epoch.version);
             rest.start = region.range.end.clone();
@@ -201,15 +212,16 @@ impl Client {
         }
     }
 
-    /// The data at a timestamp that the oracle has given (T11). At [`Timestamp::MAX`] each key shows its newest value:
-    /// that saves the question to the oracle, but several keys may show a part of a transaction.
+    /// Returns the snapshot at a timestamp, which the TSO must have given (T11). At [`Timestamp::MAX`] each key shows
+    /// its newest value. That saves the request to the TSO, but reads of several keys may then show a part of a
+    /// transaction.
     pub fn snapshot(&self, timestamp: Timestamp) -> Snapshot {
         Snapshot::new(self.cluster.clone(), timestamp)
     }
 
-    /// A snapshot that reads at the nearest replica, and has each commit that has returned more than `max_age` before
-    /// this call. Calls share a timestamp while it is young enough, so most of them ask neither the oracle nor a
-    /// leader.
+    /// Returns a snapshot that reads at the nearest replica, and includes each commit that has returned more than
+    /// `max_age` before this call. Calls share a timestamp while it is young enough, so most of them contact neither
+    /// the TSO nor a leader.
     ///
     /// # Errors
     /// When a new timestamp is needed, and the oracle gives none within the timeout.
@@ -218,10 +230,11 @@ impl Client {
         Ok(self.snapshot(timestamp).at_replica(true))
     }
 
-    /// The same for a client with unique commits, at its [newest timestamp](Self::newest_timestamp) or later.
+    /// Like `stale_snapshot`, for a client with unique commits. The snapshot is never older than the client's
+    /// [newest timestamp](Self::newest_timestamp).
     ///
     /// # Errors
-    /// The same.
+    /// When a new timestamp is needed, and the oracle gives none within the timeout.
     pub async fn recent_snapshot(&self, max_age: Duration) -> Result<Snapshot, Error> {
         let shared = self.cluster.oracle().stale(max_age, self.cluster.deadline()).await?;
         let recent = if fits(shared, 1) { shared } else { self.timestamp().await? };
@@ -229,8 +242,8 @@ impl Client {
         Ok(self.snapshot(self.newest_timestamp()).at_replica(true))
     }
 
-    /// The newest value of a key at one store, which needs no quorum for it. The value may have any age. `None` if the
-    /// store knows no value, or the key has a lock.
+    /// Returns the newest value of a key that one store has locally. This needs no quorum, so the value may have any
+    /// age. Returns `None` if the store knows no value or does not answer, or if the key is locked.
     pub async fn last_known(&self, store: StoreId, key: Bytes) -> Option<Versioned> {
         let request = mvcc::last_known_request(key.clone());
         match self.host().call_store(store, request, self.cluster.deadline()).await {
@@ -267,7 +280,7 @@ impl Client {
     /// [`transact`](Self::transact) with options.
     ///
     /// # Errors
-    /// The same.
+    /// The errors of `transact`.
     pub async fn transact_with<T, E, F>(
         &self,
         options: TxnOptions,
@@ -291,13 +304,14 @@ impl Client {
         }
     }
 
-    /// For a caller that has the loop of [`transact_with`](Self::transact_with) itself.
+    /// Returns the retry state of one transaction, for a caller that writes the loop of
+    /// [`transact_with`](Self::transact_with) itself.
     pub fn runs(&self, options: TxnOptions) -> Runs<'_> {
         Runs::new(&self.cluster, options)
     }
 
-    /// Deletes the keys of a range in transactions of at most 512 deletes, so snapshots keep the keys and watches show
-    /// the deletes (W16). A key that is written meanwhile may stay.
+    /// Deletes the keys of a range in transactions of at most 512 deletes. So older snapshots still have the keys, and
+    /// watches show the deletes (W16). A key that is written meanwhile may stay.
     ///
     /// # Errors
     /// When a transaction does not commit within the timeout. A part of the range may be gone then; call again.
@@ -316,7 +330,8 @@ impl Client {
         let mut rest = Some(range);
         let mut retry = self.cluster.retry();
         while let Some(range) = rest.clone() {
-            // The scan is at the start of the transaction, so of two callers only one deletes a key.
+            // Scan at the transaction's start timestamp. If two callers delete the same key, one of them then gets a
+            // conflict, so the key is deleted only once.
             let start_ts = self.timestamp().await?;
             let (pairs, behind) = self.snapshot(start_ts).scan_keys(range, DELETES_AT_ONCE).await?;
             let txn = Transaction::new(self.cluster.clone(), options.clone(), Some(start_ts));
@@ -347,8 +362,8 @@ impl Client {
         self.cluster.call_each_region::<DeleteRangeRequest>(range, &request, check).await
     }
 
-    /// The first `limit` locks of a range whose transactions are at least `min_age` old, in the order of their keys.
-    /// Wakes no region.
+    /// Returns the first `limit` locks of a range whose transactions are at least `min_age` old, in the order of their
+    /// keys. The call wakes no hibernating region.
     ///
     /// # Errors
     /// When a region or the oracle does not answer within the timeout.
@@ -372,8 +387,9 @@ impl Client {
         Ok(locks.into_iter().map(held).collect())
     }
 
-    /// Gives up the versions that were overwritten at or before a timestamp, as far as barriers allow, and ends the
-    /// transactions that began by then (T19). Returns the present safe points. The stores delete the versions later.
+    /// Advances the GC safe point to `safe_point`, as far as the barriers (service GC safe points) allow. First ends
+    /// all transactions that began at or before it (T19). Returns the safe points afterwards. The stores delete the
+    /// overwritten versions later.
     ///
     /// # Errors
     /// When a region or the oracle does not answer within the timeout, or the oracle refuses a timestamp in the future.

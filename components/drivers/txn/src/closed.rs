@@ -1,5 +1,6 @@
-//! The prefixes below which servers keep their records. A program's writes stay out of them, also while rights are off
-//! (T39).
+//! The key prefixes under which servers keep their own records, such as the etcd gateway's keys and the leases. These
+//! prefixes are *closed* to a program: its client refuses to write there. The client checks this itself, because
+//! servers refuse no write while access control is off (T39).
 
 use std::sync::Arc;
 
@@ -10,10 +11,11 @@ use types::KeyRange;
 use crate::error::Error;
 
 const ETCD: &str = "etcd/";
-/// The default of `txn.lease-prefix`. A client with a space of its own does not learn that setting.
+/// The default of `txn.lease-prefix`. A client whose leases lie in a key space of its own does not learn the servers'
+/// setting, so it assumes this default.
 const USUAL_LEASES: &str = "raftyard/leases/";
 
-/// Sorted prefixes. Cheap to clone.
+/// The closed prefixes, sorted. Cheap to clone.
 #[derive(Clone)]
 pub struct Closed(Arc<[Bytes]>);
 
@@ -31,7 +33,7 @@ impl Closed {
         self.0.iter().find(|prefix| key.starts_with(prefix))
     }
 
-    /// Refuses a write with the kind of error that the authorizer gives.
+    /// Fails if the key has a closed prefix. The error is of the same kind as a refusal by the servers' authorizer.
     pub fn check(&self, key: &[u8]) -> Result<(), Error> {
         let Some(prefix) = self.prefix_of(key) else { return Ok(()) };
         Err(Error::invalid(format!(
@@ -41,7 +43,7 @@ impl Closed {
         )))
     }
 
-    /// The parts of a range that a program may write.
+    /// Returns the parts of a range that lie outside of all closed prefixes.
     pub fn open_parts(&self, range: KeyRange) -> Vec<KeyRange> {
         let mut parts = Vec::new();
         let mut rest = Some(range);

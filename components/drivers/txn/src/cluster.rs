@@ -1,7 +1,11 @@
-//! Sends commands to the regions of plain keys and ranges, in bounded batches.
+//! Routes the requests of transactions to regions: splits keys and ranges by region, bounds the size of each request,
+//! and retries.
 //!
-//! These commands of `mvcc` may be repeated, so a call is sent again after an unknown outcome too. Callers that must
-//! know of such a try pass an [`UndeterminedFlag`].
+//! A *command* here is one of `mvcc`'s typed requests, such as a get or a prewrite. A *plain* key is the user's key. A
+//! *stored* key, or *row*, is its memcomparable encoding, which the borders of regions use.
+//!
+//! The commands that go through this file are idempotent, so they are also retried after an unknown outcome. A caller
+//! that must know whether this has happened passes an [`UndeterminedFlag`].
 
 use std::ops::Range;
 use std::pin::pin;
@@ -24,17 +28,19 @@ use crate::lease_records::Records;
 use crate::oracle::{MissingMembers, Oracle, PAUSES, SharedOracle};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
-/// One try gets a third of the timeout, so that a lost message leaves time for a repeat; but at least this time.
+/// One try gets a third of the timeout, so that a lost message leaves time for a retry. But a try gets at least this
+/// time.
 const MIN_TRY: Duration = Duration::from_secs(2);
-/// No try begins with less time: it would end without an answer, and turn a certain refusal into an unknown outcome.
+/// No retry begins with less time left than this. It would probably time out, and so turn a certain refusal into an
+/// unknown outcome.
 const LAST_TRY: Duration = Duration::from_millis(500);
-/// The bounds of one request. A single larger value goes alone.
+/// The most keys and bytes in one request. A single larger value is sent alone.
 const MAX_BATCH_KEYS: usize = 512;
 const MAX_BATCH_BYTES: usize = 256 << 10;
 /// The most requests that one operation has in flight.
 pub const MAX_PARALLEL: usize = 16;
 
-/// Makes a command for its region as it is known at each try.
+/// Builds a command. It is called again for each try, because the region's borders may have changed.
 type Build<'a, In, Out> = &'a (dyn Fn(In) -> Out + Send + Sync);
 type BuildRequest<'a> = &'a (dyn Fn(&RegionDescriptor) -> Option<Request> + Send + Sync);
 type Answered<T> = Result<(Arc<RegionDescriptor>, Option<T>), Error>;
@@ -61,51 +67,56 @@ impl Direction {
         if self == Self::Forward { Self::Backward } else { Self::Forward }
     }
 
-    /// The key that a scan meets first.
+    /// Returns that one of two keys which a scan in this direction meets first.
     pub fn nearer<'a>(self, one: Option<&'a Bytes>, other: Option<&'a Bytes>) -> Option<&'a Bytes> {
         let keys = one.into_iter().chain(other);
         if self == Self::Forward { keys.min() } else { keys.max() }
     }
 }
 
-/// What the clones of a client know of each other's transactions.
+/// The state through which the clones of a client see each other's transactions.
 #[derive(Default)]
 struct Work {
-    /// Each piece of work that ends locks holds a clone.
+    /// Counts the running commits and clean-ups of locks: each of them holds a clone.
     unfinished: Arc<()>,
+    /// The queues in which these transactions wait for hot keys (T37).
     crowds: Crowds,
 }
 
-/// The last answer about the role.
+/// The coordinator's last answer to whether this cluster is the primary or a standby (M10).
 #[derive(Default)]
 pub struct RoleLease {
-    /// The timestamps up to this one may be served.
+    /// Timestamps up to this one may be used without asking for the role again.
     pub until: AtomicU64,
     pub is_standby: AtomicBool,
 }
 
-/// The regions and the oracle, with a caller's conditions.
+/// Access to the regions and the TSO, with the settings of one caller, such as its timeout.
 #[derive(Clone)]
 pub struct ClusterSession {
     host: Host<Mvcc>,
     oracle: Arc<SharedOracle>,
     timeout: Duration,
     is_background: bool,
-    /// Each commit gets a timestamp of its own from the oracle (E1).
+    /// Whether each commit must get a timestamp of its own from the TSO, as etcd's revisions need (E1).
     pub has_unique_commits: bool,
-    /// The owner of the advisory range lock that the session's writes name, or zero (A2).
+    /// The owner id of the advisory range lock that the session holds, or zero. The session's writes carry the id, so
+    /// that this lock lets them pass (A2).
     pub range_lock: u64,
-    /// The epoch that the prewrites of a replicator name, or zero (M8).
+    /// The fencing token with which the replicator writes to a standby cluster, or zero for all other clients (M8).
     pub epoch: u64,
-    /// With it and with unique commits, the client gets no timestamp in a standby (M10).
+    /// If this is set and commits are unique, the session refuses to take timestamps while the cluster is a standby
+    /// (M10).
     pub role_lease: Option<Arc<RoleLease>>,
-    /// Until this moment the client sends no commands.
+    /// Until this moment the client calls no stored procedures, because a store of an earlier release has refused one.
     pub old_store_until: Arc<AtomicU64>,
-    /// Until this moment the client begins with short pages, because a store has not bounded their bytes.
+    /// Until this moment scans begin with short pages, because a store of an earlier release has ignored the byte limit
+    /// of a page.
     pub short_pages_until: Arc<AtomicU64>,
-    /// With unique commits: the newest timestamp that the client has got, from the oracle or with a command's answer.
+    /// The newest timestamp that a client with unique commits has seen, from the TSO or in the answer of a stored
+    /// procedure.
     pub newest: Arc<AtomicU64>,
-    /// The keys that the caller's own writes must not touch.
+    /// The prefixes of the servers' own records, which the caller must not write (T39).
     pub closed: Option<Closed>,
     lease_records: Option<Arc<Records>>,
     work: Arc<Work>,
@@ -135,7 +146,8 @@ impl ClusterSession {
         Self { timeout, ..self.clone() }
     }
 
-    /// For upkeep, which is no traffic (T6) and sets no barrier (T19).
+    /// Returns a session for maintenance work. Its requests do not count as load on a region (T6), and their timestamps
+    /// do not hold back the GC safe point (T19).
     pub fn in_background(&self) -> Self {
         Self { is_background: true, ..self.clone() }
     }
@@ -153,7 +165,7 @@ impl ClusterSession {
         self.lease_records.as_ref().ok_or_else(missing)
     }
 
-    /// While the result lives, [`has_unfinished_work`](Self::has_unfinished_work) says yes.
+    /// Returns a guard. While it lives, [`has_unfinished_work`](Self::has_unfinished_work) returns true.
     pub fn unfinished(&self) -> Arc<()> {
         Arc::clone(&self.work.unfinished)
     }
@@ -162,7 +174,8 @@ impl ClusterSession {
         Arc::strong_count(&self.work.unfinished) > 1
     }
 
-    /// Runs a task that ends locks. A program should wait for it before its exit, or others wait for those locks.
+    /// Spawns a task that removes locks, and counts it as unfinished work. A program should wait for such work before
+    /// it exits, or other clients must wait until the locks expire.
     pub fn clean_up(&self, task: impl Future<Output = ()> + Send + 'static) {
         let unfinished = self.unfinished();
         self.host.spawn(task.map(move |()| drop(unfinished)));
@@ -195,12 +208,12 @@ impl ClusterSession {
         self.timeout
     }
 
-    /// The end of an operation that begins now.
+    /// Returns the deadline of an operation that begins now.
     pub fn deadline(&self) -> Instant {
         self.host.now() + self.timeout
     }
 
-    /// For the tries of an operation that begins now.
+    /// Returns the backoff for the tries of an operation that begins now.
     pub fn retry(&self) -> Retry<'_> {
         self.retry_for(self.timeout)
     }
@@ -209,7 +222,7 @@ impl ClusterSession {
         Retry::until(&**self.host.executor(), PAUSES, self.host.now() + time)
     }
 
-    /// The deadline of a try that begins now.
+    /// Returns the deadline of a single try that begins now.
     pub fn end_of_try(&self, retry: &Retry<'_>) -> Instant {
         self.host.now() + retry.left().min(MIN_TRY.max(self.timeout / 3))
     }
@@ -232,19 +245,20 @@ impl ClusterSession {
         Box::pin(async move { Ok(self.oracle.safe_points(self.deadline()).await?) })
     }
 
-    /// The region of a plain key, as far as it is known, and the plain keys of that region.
+    /// Returns the region of a plain key according to the region cache, and that region's range in plain keys.
     pub async fn locate(&self, key: &[u8]) -> Result<(Arc<RegionDescriptor>, KeyRange), Error> {
         let region = self.host.locate(&Target::at(key::encode(key), self.deadline())).await?;
         let own = plain(&region)?;
         Ok((region, own))
     }
 
-    /// Divides a plain range by the regions as they are known. No part is empty.
+    /// Splits a plain range at the borders of regions, according to the region cache. No part is empty.
     pub async fn parts(&self, mut rest: KeyRange) -> Result<Vec<KeyRange>, Error> {
         let mut parts = Vec::new();
         while !rest.is_empty() {
             let region = self.host.locate(&Target::at(key::encode(&rest.start), self.deadline())).await?;
-            // With a border that is no row, the store's refusal names the kind of the cluster.
+            // A border that does not decode means a raw cluster. Leave the rest undivided, so that a store refuses the
+            // request with an error that explains this.
             let Some(end) = key::decode(&region.range.end).filter(|end| rest.is_below_end(end)) else {
                 parts.push(rest);
                 break;
@@ -271,8 +285,9 @@ impl ClusterSession {
         Ok((region, response::<C>(answer)?))
     }
 
-    /// Sends a command for the first of the sorted keys, and those that share its region. `build` gets their number,
-    /// and may decline. Returns that number too.
+    /// Sends one command for those of the sorted `keys` that share a region with the first key. `build` gets the number
+    /// of these keys, and may return `None` to send nothing. Returns that number, and the response if a command was
+    /// sent.
     pub async fn call_first<C: Command>(
         &self,
         keys: &[Bytes],
@@ -297,7 +312,7 @@ impl ClusterSession {
         Ok(responses?.into_iter().flatten().collect())
     }
 
-    /// One command, or several if the region has split.
+    /// Sends a batch of keys as one command, or as several if the region has split meanwhile.
     async fn call_batch<C: Command>(
         &self,
         mut keys: &[Bytes],
@@ -313,8 +328,8 @@ impl ClusterSession {
         Ok(responses)
     }
 
-    /// Sends a command for one region's part of a plain range that is not empty. Returns the rest of the range too, if
-    /// there is any.
+    /// Sends a command for the first region's part of a plain range, which must not be empty. "First" follows
+    /// `direction`. Returns the response, and the rest of the range if there is any.
     pub async fn call_range<C: Command>(
         &self,
         range: &KeyRange,
@@ -325,7 +340,8 @@ impl ClusterSession {
             Direction::Forward => key::encode(&range.start),
             Direction::Backward => key::encode_range(&range.start, &range.end).end,
         };
-        // With a border that is no row, the store's refusal names the kind of the cluster.
+        // A border that does not decode means a raw cluster. Send the request anyway, so that the store refuses it with
+        // an error that explains this.
         let part = |region: &RegionDescriptor| plain(region).map_or_else(|_| range.clone(), |own| own.intersect(range));
         let request = |region: &RegionDescriptor| -> Option<Request> { Some(build(part(region)).into()) };
         let (region, answer) = self.send(stored_key, direction, &UndeterminedFlag::default(), &request).await?;
@@ -337,7 +353,8 @@ impl ClusterSession {
         Ok((response::<C>(answer)?, rest.filter(|rest| !rest.is_empty())))
     }
 
-    /// Sends a command for each region's part of a plain range, to several at a time, until `check` refuses a response.
+    /// Sends a command for each region's part of a plain range, to several regions at a time. Stops when `check`
+    /// refuses a response.
     pub async fn call_each_region<C: Command>(
         &self,
         range: KeyRange,
@@ -345,7 +362,7 @@ impl ClusterSession {
         check: fn(C::Response) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let calls = self.parts(range).await?.into_iter().map(|part| async move {
-            // The region may have split.
+            // A part needs several commands if its region has split since the range was divided.
             let mut rest = Some(part);
             while let Some(range) = rest {
                 let (response, beyond) = self.call_range::<C>(&range, Direction::Forward, build).await?;
@@ -357,8 +374,8 @@ impl ClusterSession {
         in_parallel(MAX_PARALLEL, calls.collect::<Vec<_>>().into_iter()).try_collect().await
     }
 
-    /// Divides sorted keys into runs that fit one request each, by the regions as they are known. `bytes` weighs the
-    /// key at an index.
+    /// Splits sorted keys into batches that fit one request each, according to the region cache. Returns ranges of
+    /// indices. `bytes` returns the size that the key at an index adds to a request.
     pub async fn batches(&self, keys: &[Bytes], bytes: Build<'_, usize, usize>) -> Result<Vec<Range<usize>>, Error> {
         let mut batches = Vec::new();
         let mut start = 0;
@@ -406,7 +423,7 @@ impl ClusterSession {
     }
 }
 
-/// Waits before the next try of a request, or gives its error back.
+/// Sleeps before the next try of a request. Returns the error instead if it is permanent, or too little time is left.
 pub async fn pause_after(error: RequestError, retry: &mut Retry<'_>) -> Result<(), RequestError> {
     let is_unknown = matches!(error, RequestError::Undetermined { .. });
     let may_pass = is_unknown || error.is_retryable() && !matches!(error, RequestError::DiskFull { .. });
@@ -420,12 +437,12 @@ pub fn response<C: Command>(answer: Option<Answer>) -> Result<C::Response, Error
     answer.and_then(C::response).ok_or_else(|| Error::aborted("a store gave the answer to another kind of request"))
 }
 
-/// How many of the sorted keys lie in the region of the first one.
+/// Returns how many of the sorted keys lie in `region`, which is the region of the first key.
 fn count_in(region: &RegionDescriptor, keys: &[Bytes]) -> usize {
     1 + keys[1..].partition_point(|plain| region.range.is_below_end(&key::encode(plain)))
 }
 
-/// The plain keys of a region. Every border is a row (T7).
+/// Returns a region's range in plain keys. In a transactional cluster, every border is an encoded key (T7).
 fn plain(region: &RegionDescriptor) -> Result<KeyRange, Error> {
     let decode = |border: &Bytes| match key::decode(border) {
         Some(plain) => Ok(plain),

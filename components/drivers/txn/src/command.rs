@@ -1,4 +1,8 @@
-//! One try of a command (a call of a stored procedure), and its outcome after a lost answer (N5).
+//! Sends one *command*: the call of a stored procedure, which a region's leader runs as a whole transaction.
+//!
+//! A command must not be repeated blindly: a compare-and-swap could succeed, and its repeat would report a failure. So
+//! after a lost answer the command is *retired*. The leader then makes sure that it can no longer run, and reports
+//! whether it has written (N5).
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,22 +17,23 @@ use crate::cluster::{ClusterSession, Direction, response};
 use crate::error::Error;
 use crate::ranges::{from_messages, joined, message, only, span, within};
 
-/// After the refusal of a store that knows no commands, none is sent for so long.
+/// After a store of an earlier release has refused a command as unknown, the client sends no commands for this long.
 pub const OLD_STORE_PAUSE: Duration = Duration::from_secs(10);
 
 /// How a try has ended.
 pub enum Tried {
     Answered(Outcome),
-    /// The command must run as a transaction.
+    /// The command was not run, and cannot be: it is too large, spans regions, or the store is too old. The caller must
+    /// run a normal transaction instead.
     Unfit,
-    /// The answer is lost, and the command has written at this timestamp.
+    /// The answer was lost, but the command has written its keys at this timestamp.
     Found(Timestamp),
     /// The try has had no effect, and never will.
     Failed(RequestError),
 }
 
 impl ClusterSession {
-    /// Whether a store has just shown that its release knows no commands or range locks.
+    /// Returns whether a store has recently refused a command or a range lock, because its release does not know them.
     pub fn has_met_old_store(&self) -> bool {
         self.host().now().0 < self.old_store_until.load(Ordering::Relaxed)
     }
@@ -37,7 +42,7 @@ impl ClusterSession {
         self.old_store_until.store((self.host().now() + OLD_STORE_PAUSE).0, Ordering::Relaxed);
     }
 
-    /// Whether the keys of a command lie in several regions, as far as the regions are known.
+    /// Returns whether the keys of a command lie in several regions, according to the region cache.
     pub async fn is_divided(&self, command: &CommandRequest) -> Result<bool, Error> {
         if command.keys.len() < 2 && command.ranges.is_empty() {
             return Ok(false);
@@ -46,7 +51,8 @@ impl ClusterSession {
         Ok(!self.host().locate(&Target::at(rows.start.clone(), self.deadline())).await?.range.encloses(&rows))
     }
 
-    /// Waits for the answer until `end`. The only error is `Undetermined`.
+    /// Sends a command once, and waits for its answer until `end`. If the answer is lost, uses the time left in `retry`
+    /// to find out the outcome. The only error is `Undetermined`.
     pub async fn try_command(&self, command: &CommandRequest, end: Instant, retry: &Retry<'_>) -> Result<Tried, Error> {
         let rows = key::span(command).filter(|_| fits_group(command) && !self.has_met_old_store());
         let Some(rows) = rows else { return Ok(Tried::Unfit) };
@@ -74,7 +80,8 @@ impl ClusterSession {
         Ok(tried)
     }
 
-    /// The commit timestamp of a command, if it has written. Its region may have split since.
+    /// Makes sure that a command can no longer run, and returns its commit timestamp if it has written. The command's
+    /// region may have split since, so this asks each region that has some of its keys.
     async fn retire(self, command: &CommandRequest) -> Result<Option<Timestamp>, Error> {
         let ranges = joined(command.keys.iter().map(only).chain(from_messages(&command.ranges)).collect());
         let start_ts = command.start_ts;

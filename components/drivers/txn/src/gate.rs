@@ -1,5 +1,9 @@
-//! Checks the timestamps of clients. A timestamp that the timestamp oracle (TSO) has not given yet stays away from the
-//! store, and out of the answers to commits (T11, T12).
+//! Protects a store from clients' timestamps that the timestamp oracle (TSO) has not given yet (T11, T12).
+//!
+//! A leader computes the timestamp of a one-phase or async commit above all reads that it has served. So one read with
+//! a timestamp in the future would move all later commits of its region into the future. The gate therefore delays a
+//! request until the TSO has about reached its timestamp. It also delays the answer to a commit until the TSO has
+//! reached the commit timestamp, so that each later transaction sees the commit.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,30 +16,33 @@ use types::{Instant, RequestError, Responder, Timestamp};
 use crate::client::Client;
 use crate::cluster::ClusterSession;
 
-/// How far a timestamp may lie ahead of the estimate, because the oracle's answers take time. A client that uses the
-/// slack delays the commits of other clients by so much.
+/// How far a timestamp may lie ahead of the estimated time of the TSO. The estimate lags, because the TSO's answers
+/// take time to arrive. A client that exploits the slack delays the commits of other clients by at most this time.
 const SLACK: Duration = Duration::from_millis(10);
-/// A request waits at most so long for the oracle to reach its timestamp.
+/// A request whose timestamp lies further ahead of the TSO than this is refused instead of delayed.
 const MAX_AHEAD: Duration = Duration::from_secs(10);
 
-/// With so many commits in progress, a further one asks the oracle only if its answer needs that.
+/// With this many commits in progress, a further commit does not ask the TSO in advance, but only if its answer needs
+/// that.
 const MANY_COMMITS: usize = 8;
 const UNCONFIRMED: RequestError =
     RequestError::Undetermined { reason: "the coordinator has not confirmed the commit timestamp in time" };
 
-/// Judges the timestamps of requests from outside, and of their answers. A read in the future moves all later commits
-/// in its region there, and no new transaction sees such a commit before the oracle gets there too.
+/// Checks the timestamps in the requests of external clients, and in the answers to them. A read in the future would
+/// move all later commits of its region into the future, and new transactions would not see these commits until the TSO
+/// got there.
 #[derive(Clone)]
 pub struct Gate {
     cluster: ClusterSession,
-    /// The commits that their regions have not answered yet.
+    /// The number of commits that have passed the gate, and that their regions have not answered yet.
     commits: Arc<AtomicUsize>,
 }
 
 /// Why a request has not passed the [`Gate`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// The timestamp is invented. The client should get this text as a final error.
+    /// The timestamp lies so far ahead that the TSO cannot have given it. The client should get this text as a final
+    /// error.
     #[error(
         "timestamp {timestamp} lies {} s ahead of the cluster's time: use only timestamps that this cluster's coordinator has given",
         .ahead.as_secs()
@@ -52,12 +59,12 @@ pub enum Refusal {
 }
 
 impl Gate {
-    /// A gate that learns the time from each timestamp that the client or one of its clones takes.
+    /// Returns a gate that estimates the TSO's time from the timestamps that `client` and its clones take.
     pub fn new(client: &Client) -> Self {
         Self { cluster: client.cluster().clone(), commits: Arc::default() }
     }
 
-    /// Whether the request may pass without a question to the oracle. If not, [`admit`](Self::admit) decides.
+    /// Returns whether the request may pass without a request to the TSO. If not, [`admit`](Self::admit) decides.
     pub fn admits(&self, request: &Request) -> bool {
         let timestamp = request.newest_timestamp();
         let oracle = self.cluster.oracle();
@@ -76,8 +83,9 @@ impl Gate {
         self.reach(request.newest_timestamp(), deadline).await
     }
 
-    /// The responder for an admitted request. It holds an answer that tells of a commit, until each new timestamp of
-    /// the oracle shows that commit. If the deadline comes first, the outcome is unknown.
+    /// Wraps the responder of an admitted request. An answer that reveals a commit timestamp is delayed until every new
+    /// timestamp from the TSO is sure to see that commit. If the deadline comes first, the client gets an unknown
+    /// outcome.
     pub fn hold(
         &self,
         request: &Request,
@@ -91,9 +99,9 @@ impl Gate {
             _ => return responder,
         };
         let others = self.commits.fetch_add(commits.into(), Ordering::Relaxed);
-        // The question travels while the region writes, so as a rule the answer does not wait. Among many commits,
-        // questions would follow each other without a pause. There, the question of one answer serves all commits that
-        // have arrived before it.
+        // Ask the TSO now, while the region writes, so that the answer normally need not wait. With many concurrent
+        // commits, this would keep the TSO busy without a pause. So those ask only when their answer needs it, and one
+        // such request then also serves all commits that have arrived before it.
         let asks_early = commits && others < MANY_COMMITS && !self.has_reached(request.newest_timestamp());
         let early = asks_early.then(|| self.cluster.oracle().ask());
         let gate = self.clone();
@@ -143,8 +151,8 @@ impl Gate {
     }
 }
 
-/// The timestamp of a stale read comes from the client's clock, so an estimate of the oracle's time is not enough
-/// (T12).
+/// Returns whether a request is a stale read. Its timestamp comes from the client's clock, so it passes only at or
+/// below a real answer of the TSO, and not by an estimate (T12).
 fn is_stale_read(request: &Request) -> bool {
     let context = match request {
         Request::Get(get) => &get.context,

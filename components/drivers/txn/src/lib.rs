@@ -1,19 +1,24 @@
 //! Distributed transactions (Percolator) as futures: reads, commits, lock resolution, and the GC of old versions.
 //!
-//! The crate `mvcc` serves one request in one region. This crate has all the work that needs several regions, or the
-//! [`Oracle`]. A [`Client`] runs [`Transaction`]s and [watches](watch). [`start`] runs a store's tasks, and its
-//! [`Gate`] keeps invented timestamps away from the store. [`Leases`] are keys that expire, with locks and elections on
-//! top. [Tables](table) give types to keys and values. `docs/internals/design/transactions.md` has the rules T9 to T26,
-//! and `queues.md` beside it T32 to T39. `contention.md` has commands and range locks.
+//! The crate `mvcc` serves one request in one region. That is not enough for a transaction such as a transfer between
+//! two keys in different regions. Some client must take timestamps, lock both keys, commit them, and clean up after
+//! other clients that died halfway. This crate is that client, like TiKV's client-go. It has all the work that needs
+//! several regions, or the [`Oracle`], which is the timestamp oracle (TSO).
+//!
+//! A [`Client`] runs [`Transaction`]s and [watches](watch). [`start`] runs the background tasks of a store, such as GC.
+//! A [`Gate`] keeps timestamps that the TSO has not given away from a store. [`Leases`] make keys expire, and have
+//! locks and elections on top. [Tables](table) give types to keys and values.
+//!
+//! `docs/internals/design/transactions.md` has the rules T9 to T26, and `queues.md` in the same folder has T32 to T39.
+//! `contention.md` describes stored procedures and range locks.
 //!
 //! Invariants:
 //! - The primary key decides a transaction. No other key is committed or rolled back against the primary key (T14).
 //! - A commit ends in one of three ways: committed, certainly not committed, or [`Error::Undetermined`] (T23).
-//! - Every timestamp that this crate sends to a store comes from the oracle, or follows such a timestamp directly
-//!   (T11).
+//! - Every timestamp that this crate sends to a store comes from the TSO, or is such a timestamp plus one (T11).
 //!
-//! This crate must never know the store, raft or a socket, read a clock or start a thread. A `layer::Host` gives it
-//! time, tasks and the way to the regions, so the same code runs in servers, in tools and in the simulator.
+//! This crate must never know the store, raft or a socket, read a clock or start a thread. A `layer::Host` provides the
+//! time, spawns tasks and routes requests to regions. So the same code runs in servers, in tools and in the simulator.
 //!
 //! Programs use a [`Database`]. Reading order:
 //! `database`, `client`, `transaction`, `snapshot`, `resolver`, `tasks`; then `scan`, `table`, `consumer`; below

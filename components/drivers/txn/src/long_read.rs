@@ -1,5 +1,7 @@
-//! Protects the timestamp of a backup or an export: from the collection (K9), and from range deletes that pass unseen
-//! (K10).
+//! Protects a long read at one timestamp, such as a backup or an export.
+//!
+//! A *barrier*, which is a service GC safe point at the oracle (TSO), keeps GC from removing the versions that the read
+//! needs (K9). Range deletes destroy keys in spite of a barrier, so the read also checks that none has happened (K10).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,30 +17,34 @@ use crate::cluster::ClusterSession;
 use crate::error::Error;
 use crate::resolve_locks::OldLocks;
 
-/// The barrier of a dead process goes after this time.
+/// The usual TTL of the barrier. If the process dies, its barrier expires after this time.
 const BARRIER_TTL: Duration = Duration::from_secs(60);
-/// That of a read that can be resumed stays for as long as the read has lasted, up to this time (K21).
+/// The longest TTL of the barrier of a resumable read. Its TTL grows with the time that the read has taken, so that
+/// much work is not lost by a short interruption (K21).
 const LONGEST_TTL: Duration = Duration::from_secs(3600);
 const RENEWAL_PERIOD: Duration = Duration::from_secs(5);
-/// The barrier is renewed no longer without progress, or one forgotten reader would fill the disks.
+/// The barrier is removed if the read makes no progress for this long. Otherwise one forgotten reader would stop GC,
+/// and fill the disks.
 const MAX_PAUSE: Duration = Duration::from_secs(24 * 3600);
-/// The timeout of a look for locks. It follows reads that have used up their own timeouts.
+/// The timeout of a search for blocking locks. It is short, because the search follows reads that have already timed
+/// out.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A timestamp with a barrier of its own. A task renews the barrier, also while the reader waits, until this value ends
-/// or is dropped.
+/// A read timestamp that is protected from GC by a barrier of its own. A background task renews the barrier, also while
+/// the reader waits, until this value is ended or dropped.
 pub struct LongRead {
     cluster: ClusterSession,
     timestamp: Timestamp,
     denial: Option<Error>,
     has_progress: Arc<AtomicBool>,
-    /// The task ends when this is dropped. A message says that the read is complete.
+    /// Stops the task that renews the barrier. A message means that the read is complete, and a drop that it is not.
     stop: oneshot::Sender<()>,
     has_ended: oneshot::Receiver<()>,
 }
 
 impl LongRead {
-    /// Takes a new timestamp. If the oracle takes no barrier, only the stores' barriers protect the reads (T19).
+    /// Takes a new timestamp, and sets its barrier. If the oracle refuses the barrier, the reads are protected only by
+    /// the barriers that each store keeps for its recent reads (T19).
     ///
     /// # Errors
     /// When the oracle gives no timestamp within the timeout.
@@ -46,14 +52,15 @@ impl LongRead {
         Self::open(client, None, BARRIER_TTL).await
     }
 
-    /// The same for a read that may be interrupted: it takes a new timestamp, or goes on at its `earlier` one. `None`
-    /// if the safe point has passed that.
+    /// Like `begin`, for a read that may be interrupted and resumed. It takes a new timestamp, or continues at the
+    /// timestamp of an `earlier` run. Returns `None` if the safe point has passed that earlier timestamp.
     ///
     /// # Errors
     /// When the oracle does not answer within the timeout.
     pub async fn resumable(client: &Client, earlier: Option<Timestamp>) -> Result<Option<Self>, Error> {
         let read = Self::open(client, earlier, LONGEST_TTL).await?;
-        // After the barrier, or the safe point could pass in between.
+        // Check after the barrier is set. Otherwise the safe point could pass the timestamp between the check and the
+        // barrier.
         if earlier.is_some() && read.cluster.safe_points().await?.txn > read.timestamp {
             read.end().await;
             return Ok(None);
@@ -70,11 +77,13 @@ impl LongRead {
         let denial = set.err().map(Error::from).filter(Error::is_denied);
         let is_denied = denial.is_some();
         if earlier.is_none() {
-            // After the barrier: an application may have advanced the safe point past the first timestamp.
+            // Take the read's timestamp after the barrier is set. An application may have advanced the safe point past
+            // the first timestamp before that.
             barrier.at = cluster.timestamp().await?;
         }
         let timestamp = barrier.at;
-        // A later run knows only the timestamp, and must find this barrier to remove it.
+        // Rename the barrier after the final timestamp. A resumed run knows only that timestamp, and must find the
+        // barrier to remove it.
         if longest_ttl > BARRIER_TTL
             && timestamp != at
             && !is_denied
@@ -96,17 +105,17 @@ impl LongRead {
         Ok(Self { cluster, timestamp, denial, has_progress, stop, has_ended })
     }
 
-    /// The read has got further, so its barrier may stay for another day.
+    /// Records that the read has made progress, so that its barrier may stay for another day.
     pub fn note_progress(&self) {
         self.has_progress.store(true, Ordering::Relaxed);
     }
 
-    /// The timestamp for the reads.
+    /// Returns the timestamp at which to read.
     pub fn timestamp(&self) -> Timestamp {
         self.timestamp
     }
 
-    /// Fails if the caller may not set a barrier.
+    /// Fails if the barrier was refused because the user lacks the permission.
     ///
     /// # Errors
     /// The coordinator's refusal.
@@ -114,9 +123,9 @@ impl LongRead {
         self.denial.clone().map_or(Ok(()), Err)
     }
 
-    /// Asks the leaders of a range whether a range delete has removed keys since the timestamp. They are sure to notice
-    /// the deletes that follow this call. So call it for the whole range at the start, and for each page after its
-    /// read.
+    /// Asks the leaders of a range whether a range delete has removed keys since the read's timestamp. A leader is only
+    /// sure to notice the deletes that come after such a call. So call it for the whole range at the start, and for
+    /// each page after reading it.
     ///
     /// # Errors
     /// `Aborted` after such a delete; `Request` when a region does not answer within the timeout.
@@ -132,8 +141,8 @@ impl LongRead {
         self.cluster.call_each_region::<ScanRequest>(range, &request, |response| Error::check(response.error)).await
     }
 
-    /// The transaction of the first lock in a range that may block the reads. A store shows no lock to the reads of a
-    /// caller that may not resolve it (J10): they only time out.
+    /// Returns the start timestamp of the first lock in a range that may block the read. This explains a timeout: for a
+    /// user who may not resolve locks, a blocked read only times out, and does not report the lock (J10).
     ///
     /// # Errors
     /// `Request` when the lock could not be resolved anyway, because a needed region or the oracle does not answer.
@@ -144,7 +153,8 @@ impl LongRead {
             let Some(lock) = locks.into_iter().next() else { continue };
             let primary = KeyRange::new(lock.primary_lock.clone(), successor(&lock.primary_lock));
             let looked = OldLocks::new(&cluster, primary, self.timestamp).next(1).await;
-            // The primary key may lie beyond the reader's rights.
+            // This only tests whether the primary key's region answers. A permission error is fine, because the user
+            // may lack access to that key.
             looked.err().filter(|error| !error.is_denied()).map_or(Ok(()), Err)?;
             cluster.timestamp().await?;
             return Ok(Some(Timestamp(lock.lock_version)));
@@ -152,8 +162,8 @@ impl LongRead {
         Ok(None)
     }
 
-    /// Asks the transaction that has locked a key to commit above the timestamp. Its store agrees when the read has
-    /// waited long (K2).
+    /// Pushes the transaction that has locked `key`, so that it commits above the read's timestamp and no longer blocks
+    /// the read. The store allows that once the read has waited for long (K2).
     ///
     /// # Errors
     /// `Request` when a region or the oracle does not answer.
@@ -179,8 +189,8 @@ impl LongRead {
         let _ = self.has_ended.await;
     }
 
-    /// Ends a read that is not complete. The barrier of a [resumable](Self::resumable) one stays, if that has lasted
-    /// for more than a minute.
+    /// Ends a read that is not complete. The barrier of a [resumable](Self::resumable) read stays until it expires, if
+    /// the read has lasted for more than a minute. Any other barrier is removed.
     pub async fn leave(self) {
         drop(self.stop);
         let _ = self.has_ended.await;
@@ -215,7 +225,7 @@ impl Barrier {
         let mut ttl = self.ttl(Duration::ZERO);
         while host.now() < last {
             match host.before(host.now() + RENEWAL_PERIOD, &mut stop).await {
-                // Much work is at stake, and a later run may go on.
+                // A long resumable read was interrupted. Leave its barrier, so that a later run can continue the work.
                 Some(Err(oneshot::Canceled)) if ttl > BARRIER_TTL => return,
                 Some(_) => break,
                 None => {}
@@ -224,7 +234,8 @@ impl Barrier {
                 last = host.now() + MAX_PAUSE;
             }
             ttl = self.ttl(host.now().since(began));
-            // A later renewal may succeed. If the safe point passes in between, the reads fail (T18).
+            // Ignore a failure, because a later renewal may succeed. If the safe point passes meanwhile, the reads fail
+            // with an error (T18).
             drop(cluster.oracle().barrier(&self.name, self.at, ttl).await);
         }
         drop(cluster.oracle().barrier(&self.name, self.at, Duration::ZERO).await);

@@ -1,4 +1,8 @@
-//! The timestamp oracle (TSO): the source of timestamps and safe points. Callers share their requests to it (T17).
+//! The client of the timestamp oracle (TSO), which is the source of timestamps and GC safe points.
+//!
+//! Concurrent callers are batched: they queue, and one task sends one request for all of them. A caller never joins a
+//! request that was already sent, because its answer could be older than the call (T17). Identifiers call such a
+//! request a *question*. A request is *overtaken* if the next one is sent before its answer has come.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -18,21 +22,24 @@ use types::{ClusterRole, Instant, RequestError, RoleChange, SafePoints, Timestam
 
 use crate::overtake::Overtake;
 
-/// The pauses between the tries of a command or a question. Most locks go within a few milliseconds.
+/// The backoff between the tries of a request to a region or to the TSO. It starts short, because most locks are gone
+/// within a few milliseconds.
 pub const PAUSES: Pauses = Pauses::growing_ms(2, 200);
-/// A timestamp whose logical part is below this number has a revision of its own (E2).
+/// The bound of the logical part of a timestamp that serves as an etcd revision. Only timestamps below it map to
+/// distinct revisions (E2).
 pub const LOGICAL_BOUND: u32 = 4095;
-/// The most timestamps of one question, and the most callers that share one.
+/// The most timestamps in one request to the TSO, and so also the most callers that share one request.
 const MAX_SHARES: u32 = 1024;
-/// A client takes so many start timestamps of commands at a time, and uses them for so long (N1).
+/// Calls of stored procedures need a start timestamp only as a unique name. So a client prefetches a *stock* of `STOCK`
+/// timestamps, and uses them for at most `STOCK_AGE` (N1).
 const STOCK: u32 = 256;
 const STOCK_AGE: Duration = Duration::from_secs(1);
-/// With so few left, the next ones are ordered.
+/// When fewer timestamps than this are left in the stock, the next stock is requested.
 const LOW_STOCK: u64 = 64;
-/// The next question leaves when the last one is answered, or so old. Callers at a distant oracle would otherwise wait
-/// for two round trips (N7).
+/// The next request is sent when the last one is answered, or has been in flight for this long. Without this limit,
+/// callers at a distant TSO would wait for up to two round trips (N7).
 const QUESTION_GAP: Duration = Duration::from_millis(5);
-/// The most questions that have been overtaken, and have no answer yet.
+/// The most overtaken requests that may be in flight at a time.
 const MAX_OVERTAKEN: usize = 64;
 /// The longest wait for one answer.
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(3);
@@ -40,77 +47,83 @@ const SILENT: RequestError = RequestError::ServerIsBusy { reason: "the coordinat
 
 /// The source of timestamps and safe points: our coordinator, or pd-server.
 ///
-/// Each call sends one new question, and the answers are linearizable (T17). This crate shares questions among callers,
-/// sets deadlines, and asks again after every error but `Invalid`.
+/// Each call sends one new request, and the answers are linearizable (T17). An implementation needs no more than that:
+/// this crate batches callers, sets deadlines, and retries after every error but `Invalid`.
 pub trait Oracle: Send + Sync + 'static {
-    /// The last of `count` consecutive timestamps, all above every timestamp that was given before. `count` is 1 to
-    /// 1,024.
+    /// Allocates `count` consecutive timestamps, and returns the last one. All lie above every timestamp that was given
+    /// before. `count` is 1 to 1,024.
     fn timestamps(&self, count: u32) -> Reply<Timestamp>;
 
-    /// The cluster's safe points.
+    /// Returns the cluster's safe points.
     fn safe_points(&self) -> Reply<SafePoints>;
 
-    /// Raises each safe point that is lower than in `to`, and answers with the present ones. Barriers limit `txn`.
+    /// Raises each safe point that is lower than in `to`, and returns the safe points afterwards. The txn safe point
+    /// does not pass a barrier.
     fn advance(&self, to: SafePoints) -> Reply<SafePoints>;
 
-    /// Sets the history point, or raises it (E15). An oracle may have none.
+    /// Sets or raises the history point, which is the GC safe point of the etcd gateway's keys (E15). The default does
+    /// nothing, for an oracle without such a point.
     fn advance_history(&self, _to: Timestamp) -> Reply<()> {
         Box::pin(std::future::ready(Ok(())))
     }
 
-    /// Changes the cluster's role, and answers with the present one (M8). An oracle may have no roles.
+    /// Changes the cluster's role between primary and standby, and returns the role afterwards (M8). The default fails,
+    /// for an oracle without roles.
     fn change_role(&self, _change: RoleChange) -> Reply<ClusterRole> {
         let reason = "this cluster cannot be a standby".to_owned();
         Box::pin(std::future::ready(Err(RequestError::Invalid { reason })))
     }
 
-    /// Sets or moves a barrier: for this time the txn safe point does not pass `at`. If it has passed `at`, it stays
-    /// where it is. A time of zero removes the barrier.
+    /// Sets or moves a *barrier* (a service GC safe point): for the time `ttl`, the txn safe point does not pass `at`.
+    /// If it has already passed `at`, it stays where it is. A `ttl` of zero removes the barrier.
     fn barrier(&self, name: Bytes, at: Timestamp, ttl: Duration) -> Reply<()>;
 
-    /// The cluster's birth (W21); zero if the cluster has none.
+    /// Returns the cluster's *birth*: a timestamp just below its first one (W21). Returns zero if the cluster has
+    /// recorded none.
     fn birth(&self) -> Reply<Timestamp> {
         Box::pin(std::future::ready(Ok(Timestamp::ZERO)))
     }
 
-    /// Whether a program chooses the cluster's id, so that only the birth tells two clusters apart.
+    /// Returns whether a program chooses the cluster's id. Two clusters may then have the same id, and only their
+    /// births tell them apart.
     fn has_chosen_id(&self) -> bool {
         false
     }
 }
 
-/// Whether each of the `count` timestamps up to `last` has a revision of its own.
+/// Returns whether each of the `count` consecutive timestamps that end at `last` maps to a distinct etcd revision.
 pub fn fits(last: Timestamp, count: u32) -> bool {
     (count - 1..LOGICAL_BOUND).contains(&last.logical())
 }
 
-/// Names the members for which a new embedded cluster still waits.
+/// Returns a text that names the members for which a new embedded cluster still waits, if there are any.
 pub type MissingMembers = Box<dyn Fn() -> Option<String> + Send + Sync>;
 
-/// An oracle whose callers share their questions.
+/// Wraps an `Oracle`, batches the requests of concurrent callers, and retries them.
 pub struct SharedOracle {
     oracle: Arc<dyn Oracle>,
     host: Host<Mvcc>,
     timestamps: Queue<Timestamp>,
     safe_points: Queue<SafePoints>,
-    /// Each overtaken question holds a clone.
+    /// Counts the overtaken requests in flight: each of them holds a clone.
     overtaken: Arc<()>,
-    /// The largest timestamp, or zero, and when it came. Each request reads them, so they have no lock.
+    /// The largest timestamp that the TSO has returned, or zero, and the moment when it arrived. Each request at a
+    /// server reads both, so they are atomics without a mutex.
     last: AtomicU64,
     last_came: AtomicU64,
-    /// The timestamp that stale reads share, and when its question began.
+    /// The timestamp that stale reads share, and the moment before it was requested.
     stale: Mutex<Option<(Timestamp, Instant)>>,
     birth: OnceLock<Timestamp>,
     stock: Mutex<Stock>,
     pub missing_members: MissingMembers,
 }
 
-/// Timestamps that no caller has got yet.
+/// Prefetched timestamps that no caller has got yet.
 #[derive(Default)]
 struct Stock {
     unused: Range<u64>,
     usable_until: Instant,
-    /// Until this moment the next ones count as ordered.
+    /// Until this moment, a request for the next stock counts as being in flight, and no second one is sent.
     ordered_until: Instant,
 }
 
@@ -121,9 +134,9 @@ fn wanted<T>(callers: &[Caller<T>]) -> u32 {
     callers.iter().map(|(count, _)| count).sum()
 }
 
-/// The callers that wait for the next question.
+/// The callers that wait for the next request to the TSO.
 struct Queue<T> {
-    /// `None` while no task asks.
+    /// The waiting callers. `None` while no task serves the queue, so the next caller must spawn one.
     callers: Mutex<Option<VecDeque<Caller<T>>>>,
     overtake: Overtake,
 }
@@ -134,15 +147,16 @@ impl<T> Default for Queue<T> {
     }
 }
 
-/// Belongs to the task that asks. An executor drops its tasks when its store closes, and the callers then need a final
-/// error.
+/// A guard in the task that serves a queue. An executor drops its tasks when its store closes. The guard then gives the
+/// waiting callers a final error.
 struct Asker {
     shared: Arc<SharedOracle>,
     on_drop: Option<fn(&SharedOracle)>,
 }
 
 impl Asker {
-    /// The queue may belong to the next task by now.
+    /// Disarms the guard when the task ends normally. The queue may already belong to the next task, whose callers must
+    /// not be refused.
     fn finish(&mut self) {
         self.on_drop = None;
     }
@@ -161,7 +175,7 @@ trait Shareable: Copy + Send + 'static {
     fn queue(shared: &SharedOracle) -> &Queue<Self>;
     fn ask(oracle: &dyn Oracle, count: u32) -> Reply<Self>;
     fn note(self, _shared: &SharedOracle) {}
-    /// One caller's part of the answer. `behind` is the number of timestamps for the later callers.
+    /// Returns one caller's part of the answer. `behind` is the number of timestamps that go to the later callers.
     fn share(self, _behind: u64) -> Self {
         self
     }
@@ -177,15 +191,16 @@ impl Shareable for Timestamp {
     }
 
     fn note(self, shared: &SharedOracle) {
-        // Answers may overtake each other.
+        // Answers may arrive out of order, so keep only the largest one.
         if Some(self) > shared.last() {
             shared.last_came.fetch_max(shared.host.now().0, Ordering::Relaxed);
-            // After the time: a new timestamp with an old time would give an estimate that is too high.
+            // Store the timestamp after its arrival time. A reader that saw the new timestamp with the old time would
+            // estimate the TSO's time too high.
             shared.last.fetch_max(self.0, Ordering::Release);
         }
     }
 
-    /// A start timestamp names its transaction, so each caller gets its own.
+    /// A start timestamp identifies its transaction, so each caller gets a different one.
     fn share(self, behind: u64) -> Self {
         Self(self.0.saturating_sub(behind))
     }
@@ -219,12 +234,13 @@ impl SharedOracle {
         })
     }
 
-    /// A new timestamp, from a question that leaves after this call.
+    /// Returns a new timestamp, from a request that is sent after this call.
     pub async fn timestamp(self: &Arc<Self>, deadline: Instant) -> Result<Timestamp, RequestError> {
         self.retry(deadline, &|| self.join(1)).await
     }
 
-    /// The last of several consecutive timestamps. All lie above `above`, and fit [`LOGICAL_BOUND`].
+    /// Takes `count` consecutive timestamps, and returns the last one. Retries until all lie above `above`, and have a
+    /// logical part below [`LOGICAL_BOUND`].
     pub async fn fitting(
         self: &Arc<Self>,
         count: u32,
@@ -238,8 +254,9 @@ impl SharedOracle {
         self.retry(deadline, &|| self.join(count).map(check).boxed()).await
     }
 
-    /// A timestamp that no other caller gets, as a rule without a question. It lies above `fence`, if the oracle has
-    /// given that one.
+    /// Returns a timestamp that no other caller gets, to identify a call of a stored procedure. It normally comes from
+    /// the stock without a request, so it may be a second old. It lies above `fence`, provided that the TSO has given
+    /// `fence`.
     pub async fn name(self: &Arc<Self>, fence: Timestamp, deadline: Instant) -> Result<Timestamp, RequestError> {
         let now = self.host.now();
         let (name, must_order) = {
@@ -259,13 +276,14 @@ impl SharedOracle {
         };
         if must_order {
             let shared = Arc::clone(self);
-            // After a failure the stock runs out, and a caller gets the error.
+            // A failure is ignored here. The stock then runs out, and a later caller asks itself and gets the error.
             self.host.spawn(async move { drop(shared.restock(now + STOCK_AGE).await) });
         }
         Ok(name)
     }
 
-    /// Replaces the stock of [`name`](Self::name), and gives the first of the new timestamps.
+    /// Replaces the stock of [`name`](Self::name). Returns the first of the new timestamps, which is not put into the
+    /// stock.
     pub async fn restock(self: &Arc<Self>, deadline: Instant) -> Result<Timestamp, RequestError> {
         let usable_until = self.host.now() + STOCK_AGE;
         let end = self.retry(deadline, &|| self.join::<Timestamp>(STOCK)).await?.0 + 1;
@@ -277,8 +295,8 @@ impl SharedOracle {
         Ok(Timestamp(first))
     }
 
-    /// A timestamp from a question that has left at most `max_age` ago. Callers get the same one for as long as
-    /// possible, because each newer one costs a follower a question to its leader (V10).
+    /// Returns a timestamp for a stale read, which was requested at most `max_age` ago. Callers get the same one for as
+    /// long as possible, because a follower must contact its leader before it can serve a newer one (V10).
     pub async fn stale(self: &Arc<Self>, max_age: Duration, deadline: Instant) -> Result<Timestamp, RequestError> {
         let now = self.host.now();
         let known = *self.stale.lock();
@@ -291,12 +309,12 @@ impl SharedOracle {
         Ok(timestamp)
     }
 
-    /// A new timestamp with one try, which begins before the first poll.
+    /// Requests a new timestamp, without retries. The request is queued at once, even before the future is polled.
     pub fn ask(self: &Arc<Self>) -> Reply<Timestamp> {
         self.join(1)
     }
 
-    /// The safe points, from a question that leaves after this call.
+    /// Returns the safe points, from a request that is sent after this call.
     pub async fn safe_points(self: &Arc<Self>, deadline: Instant) -> Result<SafePoints, RequestError> {
         self.retry(deadline, &|| self.join(1)).await
     }
@@ -321,7 +339,7 @@ impl SharedOracle {
         self.retry(self.host.now() + QUESTION_TIMEOUT, &|| self.oracle.barrier(name.clone(), at, ttl)).await
     }
 
-    /// See [`Oracle::birth`]. Only the first call asks.
+    /// See [`Oracle::birth`]. The first answer is cached.
     pub async fn birth(&self, deadline: Instant) -> Result<Timestamp, RequestError> {
         if let Some(birth) = self.birth.get() {
             return Ok(*birth);
@@ -335,20 +353,20 @@ impl SharedOracle {
         self.oracle.has_chosen_id()
     }
 
-    /// The oracle's largest answer.
+    /// Returns the largest timestamp that the TSO has given to this client.
     pub fn last(&self) -> Option<Timestamp> {
         Some(Timestamp(self.last.load(Ordering::Acquire))).filter(|last| *last != Timestamp::ZERO)
     }
 
-    /// About the oracle's time: its last answer plus the time since. The estimate must never become a request's
-    /// timestamp (T11).
+    /// Estimates the TSO's present time as its last answer plus the time since. The estimate must never become the
+    /// timestamp of a request, because it may be ahead of the TSO (T11).
     pub fn estimate(&self) -> Option<Timestamp> {
         let timestamp = self.last()?;
         let came = Instant(self.last_came.load(Ordering::Relaxed));
         Some(timestamp.plus(self.host.now().since(came)))
     }
 
-    /// Asks until an answer comes.
+    /// Repeats `ask` until it succeeds, fails with `Invalid`, or the deadline comes.
     async fn retry<T>(&self, deadline: Instant, ask: &(dyn Fn() -> Reply<T> + Sync)) -> Result<T, RequestError> {
         let mut retry = Retry::until(&**self.host.executor(), PAUSES, deadline);
         loop {
@@ -361,15 +379,17 @@ impl SharedOracle {
         }
     }
 
-    /// Why no answer has come. A new cluster gives none while it lacks members.
+    /// Returns the error to report after the last try. If a new cluster still lacks members, that is the real cause.
     fn cause(&self, last: RequestError) -> RequestError {
-        // Programs repeat their first call after this variant, whose reason is static text.
+        // Keep the variant `ServerIsBusy`, because programs retry their first call after it. Its reason is a static
+        // text, and so cannot list the members.
         let reason = "the new cluster waits for members that have not started; `Database::ready` names them";
         let is_waiting = last.is_retryable() && (self.missing_members)().is_some();
         if is_waiting { RequestError::ServerIsBusy { reason } } else { last }
     }
 
-    /// Joins the next question. A task asks it, so that a caller that is slow or gone stops no other caller.
+    /// Queues a caller for the next request. A separate task sends the request, so that a caller that is slow or gone
+    /// delays no other caller.
     fn join<T: Shareable>(self: &Arc<Self>, count: u32) -> Reply<T> {
         let (sender, receiver) = oneshot::channel();
         let mut queue = T::queue(self).callers.lock();
@@ -398,7 +418,7 @@ impl SharedOracle {
     async fn serve<T: Shareable>(self: &Arc<Self>) {
         let queue = T::queue(self);
         let has_next = || queue.callers.lock().as_ref().is_some_and(|waiting| !waiting.is_empty());
-        // The callers are fixed before the question leaves. The answer may be older than the call of a later caller.
+        // Fix the callers before the request is sent. Its answer may be older than the call of anyone who comes later.
         while let Some(mut callers) = self.next_callers::<T>() {
             let asked = self.host.now();
             let mut question = T::ask(&*self.oracle, wanted(&callers));
@@ -437,7 +457,8 @@ impl SharedOracle {
         }
     }
 
-    /// The callers of the next question. Without any, the task must end.
+    /// Takes the callers of the next request from the queue. After `None` the queue has no task, so the calling task
+    /// must end.
     fn next_callers<T: Shareable>(&self) -> Option<Vec<Caller<T>>> {
         let mut queue = T::queue(self).callers.lock();
         let waiting = queue.as_mut()?;

@@ -1,4 +1,5 @@
-//! The wait between two batches: the next one leaves when the last one has ended, or is too slow (N2, N7).
+//! Paces a task that sends requests in batches. The next batch is sent when the last one has been answered. If that
+//! takes too long, the next batch *overtakes* it, and is sent anyway (N2, N7).
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -10,18 +11,19 @@ use layer::Host;
 use mvcc::Mvcc;
 use types::Instant;
 
-/// Lets the task that sends batches wait for one of them. The wait has a timer only while another batch could leave: a
-/// short timer wakes another thread of the executor, and a lone request would pay for that.
+/// Lets the task that sends batches wait for the batch in flight. The wait starts a timer only once another batch is
+/// ready. A short timer wakes another thread of the executor, which would slow down a single request for nothing.
 #[derive(Default)]
 pub(crate) struct Overtake(AtomicWaker);
 
 impl Overtake {
-    /// Says that `has_next` may have become true.
+    /// Tells the waiting task that `has_next` may have become true.
     pub(crate) fn notify(&self) {
         self.0.wake();
     }
 
-    /// The result of `batch`; `None` when `has_next` is true, and the moment `due` has come.
+    /// Waits for `batch`, and returns its result. Returns `None` instead once `has_next` is true and the moment `due`
+    /// has come.
     pub(crate) async fn wait<T>(
         &self,
         host: &Host<Mvcc>,
@@ -31,7 +33,7 @@ impl Overtake {
     ) -> Option<T> {
         let mut batch = pin!(batch);
         let next = poll_fn(|task| {
-            // Before the look, so that no notice is lost.
+            // Register the waker before checking `has_next`, so that no notification is lost in between.
             self.0.register(task.waker());
             if has_next() { Poll::Ready(()) } else { Poll::Pending }
         });

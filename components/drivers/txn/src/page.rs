@@ -1,21 +1,22 @@
-//! How many pairs or locks one request asks for.
+//! Chooses the length of a *page*: how many pairs or locks one request of a scan asks for.
 
 use proto::kvrpcpb::{KvPair, LockInfo};
 use types::RequestError;
 
 use crate::error::Error;
 
-/// The most entries of a page.
+/// The most entries in a page.
 pub const MAX_PAGE_LENGTH: usize = 4096;
 /// The bytes that a page should have at most.
 pub const PAGE_BYTES: usize = 4 << 20;
-/// A few short entries say little about the next ones, so a page grows to at most so many times their number.
+/// A page grows to at most this many times the number of entries in the last one, because a few short entries say
+/// little about the next ones.
 pub const GROWTH: usize = 32;
-/// A refused page is followed by one that is so many times shorter.
+/// After a store has refused a page as too large, the length is divided by this number.
 const SHRINKAGE: usize = 16;
 
-/// The length of the next page. A store may fill the whole page, so the client bounds its bytes: by the sizes in the
-/// last page.
+/// The length of the next page. A store may return as many entries as requested, whatever their size. So the client
+/// bounds the bytes itself, by the sizes that it has seen in the last page.
 pub struct PageSize(usize);
 
 impl PageSize {
@@ -23,12 +24,13 @@ impl PageSize {
         Self(first)
     }
 
-    /// The length for a caller that wants at most so many entries.
+    /// Returns the length of the next page for a caller that needs at most `wanted` entries.
     pub fn at_most(&self, wanted: usize) -> usize {
         self.0.min(wanted)
     }
 
-    /// Learns from an answer: the bytes of each of its entries, and how many of the entries were of use.
+    /// Adapts the length to the last answer. `sizes` has the bytes of each of its entries, and `used` is the number of
+    /// entries that the caller could use.
     pub fn fit(&mut self, sizes: impl Iterator<Item = usize>, used: usize) {
         if let Some(largest) = sizes.max() {
             let most = self.0.max(GROWTH * used).min(MAX_PAGE_LENGTH);
@@ -36,8 +38,8 @@ impl PageSize {
         }
     }
 
-    /// The answer to a request for `asked` entries. `None` if the store has refused it as too large: the next page is
-    /// shorter.
+    /// Takes the result of a request for `asked` entries. Returns `None` if the store has refused the page as too
+    /// large. The caller then retries, and the next page is shorter.
     pub fn accept<T>(&mut self, asked: usize, result: Result<T, Error>) -> Result<Option<T>, Error> {
         match result {
             Err(error) if error.is_denied() => Err(error),
@@ -50,7 +52,7 @@ impl PageSize {
     }
 }
 
-/// The size of a pair, or of the lock in its place.
+/// Returns the size of a pair, or of the lock that the store has returned in its place.
 pub fn pair_bytes(pair: &KvPair) -> usize {
     let lock = pair.error.as_ref().and_then(|error| error.locked.as_deref());
     pair.key.len() + pair.value.len() + lock.map_or(0, lock_bytes)

@@ -1,18 +1,18 @@
-//! A future that a thread can also wait for.
+//! The future that the API returns. Asynchronous code awaits it, and other code blocks on it with `wait`.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use crate::error::{Error, WatchError};
 
-/// Work of a transaction. It runs while it is awaited or [waited for](Self::wait).
+/// An operation that has not finished yet. It runs while it is awaited or [waited for](Self::wait).
 #[must_use = "nothing happens until this is awaited or waited for"]
 pub struct Pending<F: ?Sized>(pub(crate) Pin<Box<F>>);
 
 /// One operation of a transaction.
 pub type TxnOperation<'a, T> = Pending<dyn Future<Output = Result<T, Error>> + Send + 'a>;
 
-/// The opening of a watch, or a change of a hold.
+/// An operation that opens a watch, or sets or removes a hold on the history of a watch.
 pub type WatchOperation<T> = Pending<dyn Future<Output = Result<T, WatchError>> + Send>;
 
 impl<F: Future + ?Sized> Pending<F> {
@@ -24,7 +24,8 @@ impl<F: Future + ?Sized> Pending<F> {
     /// Blocks the calling thread until the work is done.
     ///
     /// # Panics
-    /// Inside of another `wait`, or of another executor of the `futures` crate. So the body of `transact` must await.
+    /// Inside of another `wait`, or of another executor of the `futures` crate. So the closure of `transact` must use
+    /// `.await`, and not `wait`.
     pub fn wait(self) -> F::Output {
         futures::executor::block_on(self.0)
     }

@@ -1,4 +1,8 @@
-//! The owner's side of an advisory range lock (A1 to A3).
+//! The client's side of an advisory range lock (A1 to A3).
+//!
+//! A transaction that keeps losing conflicts locks its key ranges, and the leaders then refuse other writers there. The
+//! lock serves only progress: each commit is still checked for conflicts. So leaders keep it only in memory, and may
+//! lose it at any time. To *lift* a lock is to release it.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -19,44 +23,48 @@ use crate::error::Error;
 use crate::ranges::{joined, message, span, within};
 use crate::resolver::{LockResolver, is_pessimistic};
 
-/// A quarter of the time after which a leader ends the lock of a silent owner.
+/// How often the owner renews its lock. A leader drops a lock after four such periods without a renewal.
 const RENEWAL_PERIOD: Duration = Duration::from_millis(250);
-/// A lock that stays stops writers, so a lift gets several tries.
+/// The timeout of a release. It allows several tries, because a lock that stays blocks other writers.
 const LIFT_TIMEOUT: Duration = Duration::from_secs(1);
-/// An owner that cannot reach one of its regions must not stop the writers of the others.
+/// After this many failed renewals in a row, the owner releases the lock everywhere. An owner that cannot reach one of
+/// its regions must not block the writers of the other regions.
 const MAX_FAILED_RENEWALS: usize = 2;
-/// The holder of a pessimistic lock may keep it for long, and all writers of the ranges wait meanwhile.
+/// How long the owner waits for the pessimistic locks in its ranges to go. Their holders may keep them for long, and
+/// the range lock blocks all other writers meanwhile.
 const PESSIMISTIC_PATIENCE: Duration = Duration::from_secs(1);
 
 /// Which writers a range lock keeps out.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Mode {
-    /// All others.
+    /// The lock keeps out all other writers.
     Exclusive,
-    /// Only the owners of exclusive locks. A command takes its turn in this way. It needs the turn only for a moment,
-    /// so the lock is not renewed.
+    /// The lock only makes later exclusive locks wait. A call of a stored procedure uses this mode to queue behind an
+    /// exclusive lock. It needs the lock only for a moment, so the lock is not renewed.
     Shared,
 }
 
-/// Stands until it is dropped, unless a leader loses it.
+/// A range lock. It is held until this value is dropped, unless a leader loses it.
 pub struct RangeLock {
     pub owner: u64,
     mode: Mode,
-    /// A key in each region that was asked, sorted.
+    /// One key in each region where the lock was requested, sorted. Renewals and the release go to these regions.
     asked: Arc<Mutex<Vec<Bytes>>>,
+    /// Dropping this tells the task that renews the lock to release it.
     _keeper: oneshot::Sender<()>,
 }
 
 impl RangeLock {
-    /// Waits for its turn in each region, and then for the transactions that have locks there.
+    /// Takes the lock. In each region, it waits for earlier range locks, and then for the transactions that have locks
+    /// on keys of the ranges.
     pub fn take(cluster: &ClusterSession, ranges: Vec<KeyRange>, mode: Mode) -> BoxFuture<'_, Result<Self, Error>> {
         Box::pin(async move {
             let (_keeper, dropped) = oneshot::channel();
-            // Random, because any user that knows the name can lift the lock (J13).
+            // The owner id is random, because any user who knows it can release the lock (J13).
             let lock = Self { owner: cluster.host().executor().seed() | 1 << 63, mode, asked: Arc::default(), _keeper };
             let ranges = joined(ranges);
             let mut keeper = Some(keep(cluster.clone(), lock.owner, mode, Arc::clone(&lock.asked), dropped));
-            // In the order of the keys, so owners never wait in a cycle.
+            // All owners lock their regions in key order, so they cannot deadlock.
             let mut rest = Some(KeyRange::all());
             while let Some(next) = rest.and_then(|rest| within(&ranges, &rest).next()) {
                 lock.asked.lock().push(next.start.clone());
@@ -75,7 +83,7 @@ impl RangeLock {
         })
     }
 
-    /// Takes the lock in the first region of `from`. Returns the keys behind that region.
+    /// Takes the lock in the first region of `from`. Returns the part of `from` after that region.
     async fn take_first(
         &self,
         cluster: &ClusterSession,
@@ -102,7 +110,7 @@ impl RangeLock {
             let (mut response, beyond) =
                 during(phase, pin!(cluster.call_range(from, Direction::Forward, &request))).await?;
             let now = cluster.host().now();
-            // Time in a queue that moves does not count.
+            // The timeout starts again whenever fewer owners are ahead in the queue.
             if response.ahead < ahead {
                 ahead = response.ahead;
                 deadline = cluster.deadline();
@@ -122,7 +130,7 @@ impl RangeLock {
     }
 }
 
-/// Renews a lock until it is dropped or a region is away, and then lifts it.
+/// Renews a lock until it is dropped or a region stops answering, and then releases it.
 async fn keep(
     cluster: ClusterSession,
     owner: u64,
@@ -146,7 +154,8 @@ async fn keep(
             }
             let _ = tell(Action::Lift).await;
         }
-        // The owner may still take the lock in further regions, so the last lift comes after its end.
+        // The owner may still be taking the lock in further regions. So wait until it is dropped, and release once more
+        // then.
         std::future::pending::<()>().await;
     };
     unless(dropped, renewals).await;

@@ -1,14 +1,16 @@
-//! Keys for people. A table's key is shown without its types: `stock("tea", 250)`.
+//! Formats keys for messages and logs. The key of a table is decoded without knowing the table's types, and is shown
+//! like `stock("tea", 250)`.
 
 use std::fmt;
 
 use foundationdb_tuple::{Element, PackError, PackResult, TupleDepth, TupleUnpack};
 
-/// This byte may begin a tuple within a tuple. The parser takes stack for each.
+/// The byte that begins a nested tuple. The parser recurses for each, so a key with more than `MAX_NESTED` of these
+/// bytes is not parsed: it could overflow the stack.
 const NESTED: u8 = 5;
 const MAX_NESTED: usize = 32;
 
-/// A key of a table.
+/// A key of a table, as text.
 pub struct TableKey {
     /// The table's name.
     pub table: String,
@@ -17,7 +19,7 @@ pub struct TableKey {
 }
 
 impl TableKey {
-    /// `None` if no table has such a key.
+    /// Decodes a stored key. Returns `None` if it does not have the format of a table's key.
     pub fn of(stored: &[u8]) -> Option<Self> {
         if !matches!(stored.first(), Some(1 | 2)) || stored.iter().filter(|byte| **byte == NESTED).count() > MAX_NESTED
         {
@@ -35,7 +37,7 @@ impl<'a> TupleUnpack<'a> for TableKey {
             name.as_str().or_else(|| std::str::from_utf8(name.as_bytes()?).ok()).ok_or(PackError::BadStringFormat)?;
         let mut parts = Vec::new();
         while !rest.is_empty() {
-            // An `Element` has no room for large integers.
+            // An `Element` cannot hold large integers, so try `u128` if it fails.
             let number = u128::unpack(rest, depth).map(|(rest, number)| (rest, number.to_string()));
             let (behind, part) = Element::unpack(rest, depth).map(|(rest, part)| (rest, text(&part))).or(number)?;
             parts.push(part);
@@ -64,7 +66,7 @@ impl fmt::Display for TableKey {
     }
 }
 
-/// Any key, for a message.
+/// Displays any key: as a table's key if it is one, and otherwise as text or hex.
 pub struct ReadableKey<'a>(pub &'a [u8]);
 
 impl fmt::Display for ReadableKey<'_> {

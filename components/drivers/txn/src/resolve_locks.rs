@@ -1,4 +1,8 @@
-//! A resolve-locks pass advances the safe points, and resolves the old locks of all regions in between (T19).
+//! The resolve-locks pass, which prepares the GC of old versions (T19).
+//!
+//! The pass first advances the *txn safe point*, at or below which no transaction may take a lock. It then resolves all
+//! locks up to that point, in all regions. Only then it advances the *GC safe point*, up to which stores may delete
+//! overwritten versions. A *barrier* is a service GC safe point, and holds the txn safe point back.
 
 use std::time::Duration;
 
@@ -12,9 +16,10 @@ use crate::error::Error;
 use crate::page::{PageSize, lock_bytes};
 use crate::resolver::resolve_at;
 
-/// The lock of an async commit may list 256 KiB of keys.
+/// The length of the first page of locks. It is short, because the lock of an async commit may list 256 KiB of keys.
 const FIRST_PAGE_LOCKS: usize = 32;
-/// A resolve-locks pass pauses after so many regions, and after so many requests to one region.
+/// To limit its load, a pass pauses after each `REGIONS_PER_PAUSE` regions, and after each `REQUESTS_PER_PAUSE`
+/// requests to one region.
 const REGIONS_PER_PAUSE: usize = 64;
 const REQUESTS_PER_PAUSE: u64 = 64;
 
@@ -24,7 +29,8 @@ pub async fn resolve_locks(cluster: &ClusterSession, target: Timestamp, pause: D
     let advance =
         |txn, gc| cluster.oracle().advance(SafePoints { txn, gc, ..SafePoints::default() }, cluster.deadline());
     let points = advance(target, Timestamp::ZERO).await?;
-    // The answer counts, and not the target: a barrier may hold the point back, and a recovery may have moved it ahead.
+    // Continue with the returned txn safe point, and not with `target`. A barrier may hold it below the target, and a
+    // recovery may have moved it above.
     if points.txn <= points.gc {
         return Ok(points);
     }
@@ -36,11 +42,12 @@ pub async fn resolve_locks(cluster: &ClusterSession, target: Timestamp, pause: D
         let walks = Vec::from_iter(parts.iter().map(walk));
         in_parallel(MAX_PARALLEL, walks.into_iter()).try_collect::<()>().await?;
     }
-    // Only now may GC delete the records of primary keys: no old lock is left that needs them.
+    // Only now may GC delete the commit records of primary keys, because no old lock is left whose outcome depends on
+    // them.
     Ok(advance(Timestamp::ZERO, points.txn).await?)
 }
 
-/// Ends the transactions of the locks, also the running ones.
+/// Resolves all locks that `old_locks` lists. Their transactions are ended even if they still run.
 pub async fn resolve_all(cluster: &ClusterSession, mut old_locks: OldLocks<'_>, pause: Duration) -> Result<(), Error> {
     let mut requests = 0_u64;
     while let Some(locks) = old_locks.next(usize::MAX).await? {
@@ -55,7 +62,7 @@ pub async fn resolve_all(cluster: &ClusterSession, mut old_locks: OldLocks<'_>, 
     Ok(())
 }
 
-/// The locks of a range whose transactions began at or before a timestamp, page by page.
+/// Lists the locks of a range whose transactions began at or before a timestamp, page by page.
 pub struct OldLocks<'a> {
     cluster: &'a ClusterSession,
     at: Timestamp,
@@ -69,12 +76,14 @@ impl<'a> OldLocks<'a> {
         Self { cluster, at, epoch: Timestamp::ZERO, rest: Some(range), page: PageSize::new(FIRST_PAGE_LOCKS) }
     }
 
-    /// Each leader first learns an epoch, and waits for the writers of earlier ones (M9).
+    /// Makes the listing carry the cluster's new fencing token (its *epoch*, for standby clusters). Each leader then
+    /// adopts the token, and waits for the writes in progress under earlier tokens, before it lists its locks (M9).
     pub fn under_epoch(self, epoch: Timestamp) -> Self {
         Self { epoch, ..self }
     }
 
-    /// The next page, which may be empty. `None` at the end of the range, or if no lock is wanted.
+    /// Returns the next page of at most `wanted` locks, which may be empty. Returns `None` at the end of the range, or
+    /// if `wanted` is zero.
     pub async fn next(&mut self, wanted: usize) -> Result<Option<Vec<LockInfo>>, Error> {
         while let Some(range) = self.rest.clone().filter(|range| !range.is_empty() && wanted > 0) {
             let limit = self.page.at_most(wanted);

@@ -1,8 +1,11 @@
 //! Finds out how another transaction has ended, ends it if its client is gone, and removes its locks (T14).
 //!
-//! Only the primary key says how a transaction has ended. The keys of an async commit say how it *should* end, and the
-//! resolver then asks the primary key to end so. Readers, writers, GC, a client with an undetermined commit and the
-//! store's tasks all use this one resolver.
+//! Only the primary key says how a transaction has ended. For an async commit, the locks of all keys say how it
+//! *should* end, and the resolver then asks the primary key to end that way. Readers, writers, GC, a client with an
+//! undetermined commit and the store's tasks all use this one resolver.
+//!
+//! A reader need not wait for a running transaction if it can *push* it: the status check raises the `min_commit_ts` of
+//! the primary lock above the reader's timestamp. The reader may then ignore that transaction's locks.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -47,7 +50,7 @@ enum Status {
     Unlocked,
 }
 
-/// Finds out or decides the outcome of one transaction.
+/// Finds out or decides the outcome of one transaction, and applies it to the transaction's locks.
 pub struct TxnResolver<'a> {
     pub cluster: &'a ClusterSession,
     pub primary: &'a Bytes,
@@ -65,7 +68,7 @@ pub async fn resolve(
     resolve_at(cluster, locks, reader, now).await
 }
 
-/// The same with the time given. At [`Timestamp::MAX`] all locks have expired.
+/// Like `resolve`, but judges the expiry of locks at the timestamp `now`. At [`Timestamp::MAX`] all locks have expired.
 pub fn resolve_at(
     cluster: &ClusterSession,
     locks: Vec<LockInfo>,
@@ -103,16 +106,17 @@ async fn resolve_group(
     Ok(None)
 }
 
-/// What has become of the locks that have held a watch.
+/// What has become of the locks that have blocked a watch.
 pub enum Cleared {
     Gone,
-    /// Their transaction runs, and commits at this timestamp or later.
+    /// Their transaction still runs, but was pushed: it commits at this timestamp or later.
     Above(Timestamp),
     Stays,
 }
 
-/// Takes prewritten locks of one transaction out of a watch's way (W7). If the transaction has ended, *all* its locks
-/// in the regions of these locks go: a watch hears of one lock in each region, and a large transaction has millions.
+/// Resolves or pushes prewritten locks of one transaction that block a watch (W7). If the transaction has ended, *all*
+/// its locks in the regions of these locks are resolved. A watch learns of only one lock in each region, and a large
+/// transaction may have millions.
 pub async fn clear_regions(
     cluster: &ClusterSession,
     locks: &[LockInfo],
@@ -132,7 +136,8 @@ pub async fn clear_regions(
     Ok(Cleared::Gone)
 }
 
-/// Takes one read or prewrite past the locks that it meets. Only a running transaction makes the request wait.
+/// Deals with the locks that one read or prewrite meets in its tries. The request waits only for transactions that
+/// still run.
 pub struct LockResolver<'a> {
     cluster: &'a ClusterSession,
     /// The timestamp of a read; zero for a prewrite.
@@ -140,7 +145,7 @@ pub struct LockResolver<'a> {
     retry: Retry<'a>,
     /// The start timestamps and primary keys of the transactions that can commit only above the reader.
     pushed: Vec<(u64, Bytes)>,
-    /// The first of the locks that were cleared last.
+    /// The key and start timestamp of the first lock that the last call has resolved or pushed.
     cleared: Option<(Bytes, u64)>,
 }
 
@@ -149,22 +154,23 @@ impl<'a> LockResolver<'a> {
         Self { cluster, reader, retry: cluster.retry(), pushed: Vec::new(), cleared: None }
     }
 
-    /// Names the transactions whose locks the read may pass, in the context of its next try.
+    /// Adds the pushed transactions to the context of the read's next try, so that the store ignores their locks.
     pub fn name_pushed(&self, context: &mut Option<Context>) {
         for (start_ts, primary) in &self.pushed {
             let context = context.get_or_insert_default();
-            // At the front: the timestamps of a client have no primary keys.
+            // Insert at the front. The two lists are matched by position, and the context may already have an external
+            // client's timestamps, which have no primary keys.
             context.resolved_locks.insert(0, *start_ts);
             context.resolved_primaries.insert(0, primary.clone());
         }
     }
 
-    /// The request has made progress, so its next lock gets a whole timeout.
+    /// Restarts the timeout, because the request has made progress.
     pub(crate) fn renew(&mut self) {
         self.retry = self.cluster.retry();
     }
 
-    /// Resolves the locks that a try has met. Returns when another try has a chance.
+    /// Resolves the locks that a try has met, or pauses if they are still in use. Returns when another try may succeed.
     ///
     /// # Errors
     /// `Locked` or `Request` after the timeout.
@@ -172,7 +178,7 @@ impl<'a> LockResolver<'a> {
         self.resolve_or_conflict(met, |_| true).await
     }
 
-    /// The same, but a running transaction is a conflict unless the request `may_wait` for its lock.
+    /// Like `resolve`, but fails with a conflict if a transaction still runs and `may_wait` returns false for its lock.
     pub async fn resolve_or_conflict(
         &mut self,
         met: Vec<LockInfo>,
@@ -191,8 +197,8 @@ impl<'a> LockResolver<'a> {
         }
         let (staying, cleared): (Vec<_>, Vec<_>) =
             met.iter().partition(|lock| blocking.contains(&transaction_of(lock)));
-        // A cleared lock is progress, and needs no pause. A lock that is cleared twice in a row is none, or the tries
-        // would never end.
+        // A resolved or pushed lock is progress, so retry at once with a new timeout. The same lock twice in a row does
+        // not count as progress, or the tries might never end.
         let first = cleared.iter().map(|lock| (lock.key.clone(), lock.lock_version)).min();
         if first.is_some() && first != self.cleared {
             self.cleared = first;
@@ -205,24 +211,27 @@ impl<'a> LockResolver<'a> {
     }
 }
 
-/// The name of a lock's transaction. Clients choose the start timestamp, so two of them may share it (T14).
+/// Returns the identity of a lock's transaction: its start timestamp and its primary key. The timestamp alone is not
+/// enough, because clients choose it, and two of them may use the same one (T14).
 pub fn transaction_of(lock: &LockInfo) -> (u64, Bytes) {
     (lock.lock_version, lock.primary_lock.clone())
 }
 
-/// Whether a lock has no prewrite yet.
+/// Returns whether a lock is a pessimistic lock, whose key has not been prewritten yet.
 pub fn is_pessimistic(lock: &LockInfo) -> bool {
     lock.lock_type == Op::PessimisticLock as i32
 }
 
-/// Whether the lock's own time to live is over. Only the primary lock can say that its transaction is dead.
+/// Returns whether the lock's own TTL is over. That proves the transaction dead only for the primary lock, because
+/// heartbeats renew no other lock.
 pub fn has_expired(lock: &LockInfo, now: Timestamp) -> bool {
-    // A store hides the time to live from the prewrite of a pessimistic transaction.
+    // A store reports a TTL of zero to the prewrite of a pessimistic transaction. Assume the default then.
     let ttl = if lock.lock_ttl == 0 { DEFAULT_LOCK_TTL } else { Duration::from_millis(lock.lock_ttl) };
     !now.is_finite() || now.since(Timestamp(lock.lock_version)) > ttl
 }
 
-/// The outcome for a commit timestamp that stores have named.
+/// Returns the outcome "committed" for a commit timestamp that stores have reported, after checking that it is
+/// possible.
 fn committed_at(start_ts: Timestamp, commit_ts: Timestamp) -> Result<Outcome, Error> {
     Error::require(start_ts < commit_ts, "a commit lies above its start")?;
     Ok(Outcome::Committed(commit_ts))
@@ -235,15 +244,16 @@ impl TxnResolver<'_> {
         self.outcome(self.ask(self.last_question()).await?)
     }
 
-    /// Rolls the primary key back, even with an async lock, unless the key is committed.
+    /// Rolls the primary key back, even if it has the lock of an async commit. Returns "committed" if the key is
+    /// already committed.
     pub fn roll_back(&self) -> BoxFuture<'_, Result<Outcome, Error>> {
         let question = CheckTxnStatusRequest { force_sync_commit: true, ..self.last_question() };
         Box::pin(async move { self.outcome(self.ask(question).await?) })
     }
 
-    /// Ends an async commit by the locks of its sorted keys, at `floor` or later. A key without a lock gets a rollback,
-    /// so a late prewrite cannot change the result. `None` if a lock is not async: then the transaction commits in two
-    /// phases.
+    /// Decides an async commit by the locks of its sorted `keys`. If all keys are locked, the transaction commits, at
+    /// `floor` or later. A key without a lock gets a rollback record, so that a late prewrite cannot change the result.
+    /// Returns `None` if a lock is not async: the transaction has then fallen back to two-phase commit.
     pub async fn decide_by(&self, keys: &[Bytes], floor: Timestamp) -> Result<Option<Outcome>, Error> {
         let start_version = self.start_ts.get();
         let check = |keys: Vec<Bytes>| CheckSecondaryLocksRequest { keys, start_version, ..Default::default() };
@@ -261,15 +271,15 @@ impl TxnResolver<'_> {
             None => locks.iter().map(|lock| Timestamp(lock.min_commit_ts)).fold(floor, Timestamp::max),
         };
         let outcome = committed_at(self.start_ts, commit_ts)?;
-        // A client with an undetermined commit may roll the primary key back at this moment. So that key comes first,
-        // and its answer counts.
+        // The transaction's own client may be rolling the primary key back at this moment, after an undetermined
+        // commit. So commit the primary key first, and take its answer as the outcome.
         match self.cluster.call(self.primary, self.commit(vec![self.primary.clone()], commit_ts)).await?.error {
             None => Ok(Some(outcome)),
             Some(_) => self.roll_back().await.map(Some),
         }
     }
 
-    /// The request that commits keys.
+    /// Builds the request that commits `keys`.
     pub fn commit(&self, keys: Vec<Bytes>, commit_ts: Timestamp) -> CommitRequest {
         CommitRequest {
             keys,
@@ -279,7 +289,8 @@ impl TxnResolver<'_> {
         }
     }
 
-    /// The request that gives locks a final outcome. Without keys it is for all locks of the transaction in its region.
+    /// Builds the request that commits or rolls back the locks on `keys`. Without keys, it applies to all locks of the
+    /// transaction in the region that receives it.
     fn resolve(&self, keys: Vec<Bytes>, outcome: Outcome) -> ResolveLockRequest {
         let commit_version = match outcome {
             Outcome::Committed(commit_ts) => commit_ts.get(),
@@ -307,7 +318,8 @@ impl TxnResolver<'_> {
         error.map_or(Ok(()), |error| Err(Error::of_key(error)))
     }
 
-    /// Leaves rollback records at these sorted keys, so the transaction gets no lock there. It must never commit.
+    /// Writes rollback records at these sorted keys, so that a late request of the transaction cannot lock them. The
+    /// transaction must never commit afterwards.
     pub async fn bar(&self, keys: &[Bytes]) -> Result<(), Error> {
         let start_version = self.start_ts.get();
         let request = |keys: Vec<Bytes>| BatchRollbackRequest { keys, start_version, ..Default::default() };
@@ -315,9 +327,10 @@ impl TxnResolver<'_> {
         responses.into_iter().try_for_each(|response| Error::check(response.error))
     }
 
-    /// The status of the transaction of a lock that a request has met.
+    /// Asks the primary key for the status of the transaction whose lock `met` a request has met.
     async fn status(&self, met: &LockInfo, reader: Timestamp, now: Timestamp) -> Result<Status, Error> {
-        // Heartbeats reach only the primary lock. The met lock's time counts only while the primary key has no lock.
+        // Heartbeats renew only the primary lock. So the TTL of `met` matters only if the primary key has no lock: the
+        // transaction is then rolled back once `met` has expired.
         let is_old = has_expired(met, now);
         let question = CheckTxnStatusRequest {
             caller_start_ts: reader.get(),
@@ -329,7 +342,7 @@ impl TxnResolver<'_> {
         self.ask(question).await
     }
 
-    /// The question after which the transaction does not run.
+    /// Builds a status check that treats the transaction as expired, and so ends it.
     fn last_question(&self) -> CheckTxnStatusRequest {
         CheckTxnStatusRequest {
             primary_key: self.primary.clone(),
@@ -351,8 +364,8 @@ impl TxnResolver<'_> {
                     Some(error) if error.primary_mismatch.is_some() && question.resolving_pessimistic_lock => {
                         return Ok(Status::Unlocked);
                     }
-                    // The named primary has a lock of another primary, and so never commits this one. Only a faulty
-                    // client leaves such locks.
+                    // The key that the lock names as its primary has a lock that names another primary. So it can never
+                    // commit the lock that was met. Only a faulty client leaves such locks.
                     Some(error) if error.primary_mismatch.is_some() && question.rollback_if_not_exist => {
                         return Ok(Status::Ended(Outcome::RolledBack));
                     }

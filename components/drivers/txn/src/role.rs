@@ -1,4 +1,8 @@
-//! The cluster's role, as clients use it: the replicator's epoch (M8, M9), and the check of a primary's readers (M10).
+//! The client's part in a switchover between a primary cluster and its standby.
+//!
+//! A cluster's *role* is primary or standby. Its *epoch* is a fencing token, and has nothing to do with a region's
+//! epoch. A standby accepts only the writes of the replicator that has the present epoch (M8). This file installs a new
+//! epoch at all regions (M9). It also stops the etcd gateway of an old primary from serving stale reads (M10).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,13 +17,15 @@ use crate::cluster::{ClusterSession, MAX_PARALLEL, RoleLease};
 use crate::error::Error;
 use crate::resolve_locks::{OldLocks, resolve_all};
 
-/// An answer "primary" holds for the timestamps of so long, and a new epoch waits that long.
+/// After the coordinator has answered "primary", a client uses timestamps for this long without asking again. So a new
+/// epoch is fully in force only after this time.
 const ROLE_LEASE: Duration = Duration::from_secs(2);
-/// The shortest pause of that wait.
+/// The shortest sleep while `enforce_epoch` waits for `ROLE_LEASE` to pass.
 const PAUSE: Duration = Duration::from_millis(10);
 
 impl ClusterSession {
-    /// Fails if the cluster may have been fenced before a timestamp that the oracle has given.
+    /// Fails if the cluster may have become a standby before `at`, which is a timestamp from the TSO. Asks the
+    /// coordinator only if the cached answer is too old.
     pub async fn check_role(&self, lease: &RoleLease, at: Timestamp) -> Result<(), Error> {
         if at.0 <= lease.until.load(Ordering::Relaxed) { Ok(()) } else { Box::pin(self.ask_role(lease, at)).await }
     }
@@ -36,14 +42,15 @@ impl ClusterSession {
 }
 
 impl Client {
-    /// The same client with unique commits, which gets no timestamp in a standby. So it shows nothing that is older
-    /// than a write at the new primary.
+    /// Returns the same client with unique commit timestamps, which refuses to take timestamps while the cluster is a
+    /// standby. So after a switchover, it never shows data that a write at the new primary has already replaced.
     #[must_use]
     pub fn only_in_primary(&self) -> Self {
         self.with_unique_commits().changed(|cluster| cluster.role_lease = Some(Arc::default()))
     }
 
-    /// Renews the answer of such a client, so that its requests need not ask.
+    /// Refreshes the cached role of a client from `only_in_primary`, so that its requests need not wait for the
+    /// coordinator.
     ///
     /// # Errors
     /// `Standby`, or when the oracle does not answer.
@@ -53,18 +60,18 @@ impl Client {
         cluster.ask_role(lease, cluster.oracle().last().unwrap_or_default()).await
     }
 
-    /// Whether the last answer of such a client was "standby".
+    /// Returns whether the coordinator's last answer to a client from `only_in_primary` was "standby".
     pub fn is_standby(&self) -> bool {
         self.cluster().role_lease.as_ref().is_some_and(|lease| lease.is_standby.load(Ordering::Relaxed))
     }
 
-    /// The same client, whose commits count only in a standby with this epoch.
+    /// Returns the same client for the replicator. Its commits succeed only in a standby with exactly this epoch.
     #[must_use]
     pub fn under_epoch(&self, epoch: Timestamp) -> Self {
         self.clone().changed(|cluster| cluster.epoch = epoch.0)
     }
 
-    /// Asks the coordinator for a change, and gives the role afterwards.
+    /// Asks the coordinator to change the cluster's role or epoch, and returns the role afterwards.
     ///
     /// # Errors
     /// When the oracle refuses, or does not answer within the timeout. The change may still take effect then.
@@ -72,7 +79,7 @@ impl Client {
         Ok(self.cluster().oracle().change_role(change, self.cluster().deadline()).await?)
     }
 
-    /// Has the leader of each region learn the coordinator's new epoch.
+    /// Tells the leader of each region the coordinator's new epoch.
     ///
     /// # Errors
     /// When a region or the oracle does not answer within the timeout.
@@ -80,11 +87,12 @@ impl Client {
         self.visit_regions(epoch, false).await
     }
 
-    /// The same, and ends all running transactions. Gives a timestamp that the oracle has reached: no writer of an
-    /// earlier epoch commits above it, and no etcd port serves a later one.
+    /// Like `spread_epoch`, but also ends all running transactions, and waits until the cached roles of all clients
+    /// have expired. Returns a timestamp from the TSO. No writer of an earlier epoch commits above it, and no etcd
+    /// gateway serves a later one.
     ///
     /// # Errors
-    /// The same.
+    /// When a region or the oracle does not answer within the timeout.
     pub async fn enforce_epoch(&self, epoch: Timestamp) -> Result<Timestamp, Error> {
         self.visit_regions(epoch, !planted!("fence-leaves-locks")).await?;
         let mut now = self.timestamp().await?;
@@ -100,7 +108,7 @@ impl Client {
         let cluster = &self.cluster().in_background();
         planted!("role-spreads-by-itself", epoch = Timestamp::ZERO);
         let visit = |part: KeyRange| {
-            // No transaction has the start 0.
+            // No transaction has the start timestamp zero, so a listing up to zero only delivers the epoch.
             let started_by = if ends_locks { Timestamp::MAX } else { Timestamp::ZERO };
             resolve_all(cluster, OldLocks::new(cluster, part, started_by).under_epoch(epoch), Duration::ZERO)
         };

@@ -1,4 +1,4 @@
-//! Scans as programs use them: of bytes or of a table; in a transaction, in a snapshot, or of the newest data.
+//! The scans that programs use. A scan reads plain bytes or a table, from a transaction, a snapshot or the newest data.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -21,7 +21,7 @@ pub trait Readable {
     #[doc(hidden)]
     const CAN_LOCK: bool = false;
 
-    /// The transaction that reads. For other sources than a transaction, it never writes.
+    /// Returns the transaction through which to read. A snapshot or a database returns a new one that never writes.
     #[doc(hidden)]
     fn reader(&self) -> Result<Transaction, Error>;
 }
@@ -55,20 +55,21 @@ impl Readable for Client {
     }
 }
 
-/// Such a transaction keeps no list of its reads.
+/// Returns the options of a read-only transaction. With snapshot isolation, it needs no memory for a read set.
 fn only_reads() -> TxnOptions {
     TxnOptions { isolation: Isolation::Snapshot, ..TxnOptions::default() }
 }
 
 impl Transaction {
-    /// A scan of a [range](IntoRange) of bytes, or of a table. It sees the transaction's own writes, also those that
-    /// are made during the scan. The commit checks only the part of the range that the scan has given out.
+    /// Returns a scan of a [range](IntoRange) of bytes, or of a table. The scan sees the transaction's own writes, also
+    /// those that are made during the scan. The commit checks for conflicts only in the part of the range that the scan
+    /// has returned.
     pub fn range<R: IntoRange>(&self, range: R) -> Scan<R::Key, R::Value> {
         Scan::new(self, range)
     }
 
-    /// Deletes the keys of a range or a table, with this commit. It reads them first, so the range counts as read.
-    /// The records of servers stay.
+    /// Deletes the keys of a range or a table, as part of this transaction. It reads the keys first, so the range
+    /// counts as read. The servers' own records, such as those of leases, are not deleted.
     ///
     /// # Errors
     /// Those of a read. No key is deleted then.
@@ -99,13 +100,13 @@ impl<K: Send + 'static, V: Send + 'static> Scan<K, V> {
         Self { txn: source.reader(), can_lock: S::CAN_LOCK, plan: Plan::new(range), codec }
     }
 
-    /// From the last key to the first.
+    /// Makes the scan go from the last key to the first.
     pub fn reverse(mut self) -> Self {
         self.plan.direction = Direction::Backward;
         self
     }
 
-    /// Ends after so many keys.
+    /// Ends the scan after at most `limit` keys.
     pub fn limit(mut self, limit: usize) -> Self {
         self.plan.limit = limit;
         self
@@ -135,13 +136,15 @@ impl<K: Send + 'static, V: Send + 'static> Scan<K, V> {
         self
     }
 
-    /// All keys and values, for an asynchronous task. An error is the last item, except [`Error::Undecodable`].
+    /// Returns all keys and values as a stream, for asynchronous code. Any error but [`Error::Undecodable`] ends the
+    /// stream.
     pub fn stream(self) -> ScanStream<K, V> {
         let pairs = stream::try_unfold(self.txn.map(|txn| Cursor::new(txn, self.plan)), next_pair);
         ScanStream { pairs: Some(pairs.boxed()), codec: self.codec }
     }
 
-    /// All keys and values, for a thread that may block. An error is the last item, except [`Error::Undecodable`].
+    /// Returns all keys and values as an iterator that blocks its thread. Any error but [`Error::Undecodable`] ends the
+    /// iterator.
     ///
     /// # Panics
     /// The iterator panics where [`wait`](Pending::wait) does, such as in the closure of `transact`.
@@ -149,14 +152,15 @@ impl<K: Send + 'static, V: Send + 'static> Scan<K, V> {
         futures::executor::block_on_stream(self.stream())
     }
 
-    /// The first key and its value.
+    /// Returns the first key and its value.
     pub fn first(self) -> TxnOperation<'static, Option<(K, V)>> {
         let limit = self.plan.limit.min(1);
         let mut stream = self.limit(limit).stream();
         Pending(async move { stream.next().await.transpose() }.boxed())
     }
 
-    /// The number of the keys. Outside of a transaction and without a limit the stores count, so no key travels.
+    /// Returns the number of keys. Outside of a transaction and without a limit, the stores do the counting, and send
+    /// no keys.
     pub fn count(self) -> TxnOperation<'static, u64> {
         Pending(Box::pin(async move {
             if !self.can_lock && self.plan.limit == usize::MAX {
@@ -171,7 +175,7 @@ impl<K: Send + 'static, V: Send + 'static> Scan<K, V> {
         }))
     }
 
-    /// All keys and values at once.
+    /// Returns all keys and values at once.
     pub fn all(self) -> TxnOperation<'static, Vec<(K, V)>> {
         Pending(self.stream().try_collect::<Vec<_>>().boxed())
     }
@@ -188,14 +192,14 @@ async fn next_pair(cursor: Unfolded) -> Result<Option<((Bytes, Bytes), Unfolded)
 /// The items of a [`Scan`]. It is a `Stream` of the crate `futures`, on any runtime.
 #[must_use = "a stream does nothing until it is read"]
 pub struct ScanStream<K = Bytes, V = Bytes> {
-    /// `None` after the end.
+    /// The stored pairs. `None` after the scan has ended.
     pairs: Option<BoxStream<'static, Result<(Bytes, Bytes), Error>>>,
     codec: Codec<K, V>,
 }
 
 impl<K, V> ScanStream<K, V> {
-    /// The next key and its value; `None` after the last one, and after a failed read. The scan goes on behind a row
-    /// that does not decode. A future that is dropped loses no item.
+    /// Returns the next key and its value, or `None` after the last one and after a failed read. The scan continues
+    /// after a pair that does not decode. Dropping the future loses no item.
     pub async fn next(&mut self) -> Option<Result<(K, V), Error>> {
         StreamExt::next(self).await
     }

@@ -1,4 +1,4 @@
-//! The lines of the slow log.
+//! Formats slow requests as lines for the log, and limits their rate.
 
 use std::time::Duration;
 
@@ -11,7 +11,8 @@ use crate::readable::ReadableKey;
 
 const LINES_PER_SECOND: u64 = 10;
 
-/// Writes slow requests to a log, at most ten in a second. The next line counts the skipped ones.
+/// Returns a function that writes slow requests to `logger`, at most ten in a second. The first line of a later second
+/// says how many were skipped.
 pub fn slow_lines(logger: Logger) -> impl Fn(&Slow<'_>, Instant) + Send + Sync {
     let second = Mutex::new((Instant::ORIGIN, 0_u64));
     move |slow, now| {

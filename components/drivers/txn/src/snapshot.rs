@@ -1,4 +1,7 @@
-//! Reads at one timestamp.
+//! Snapshot reads: gets, batch gets, scans and counts at one timestamp, across regions.
+//!
+//! A read resolves the locks that it meets, and then tries again. A scan reads in *pages*: one page is the answer to
+//! one request, and its length adapts to the size of the values.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -15,22 +18,24 @@ use crate::error::Error;
 use crate::page::{GROWTH, MAX_PAGE_LENGTH, PAGE_BYTES, PageSize, pair_bytes};
 use crate::resolver::LockResolver;
 
+/// The length of the first page of a scan.
 const FIRST_PAGE_PAIRS: usize = 128;
-/// The same for values of any size, at a store that does not bound the bytes of a page.
+/// The length of the first page of a scan with commit timestamps, at a store of an earlier release. Such a store does
+/// not limit the bytes of a page, and the values may be large.
 const UNBOUNDED_PAGE_PAIRS: usize = 16;
-/// The most keys that one request of a count reads. So it ends within its time, even if [`MAX_PARALLEL`] such requests
-/// share one worker of a store.
+/// The most keys that one request of a count reads. With this bound a request ends within its timeout, even if
+/// [`MAX_PARALLEL`] such requests share one worker of a store.
 const MAX_COUNTED: u32 = if cfg!(test) { 512 } else { 32 << 10 };
 
 pub(crate) type Pairs = Vec<(Bytes, Bytes)>;
-/// Pairs, and the rest of their range.
+/// The pairs that a scan has read, and the part of its range that it has not read yet.
 type Page<P> = (Vec<P>, Option<KeyRange>);
 
-/// The cluster's data at one timestamp. A read that meets a lock passes it, resolves it, or waits for it until the
-/// timeout.
+/// The cluster's data at one timestamp. A read that meets a lock reads past it if the lock's transaction can only
+/// commit later. Otherwise the read resolves the lock, or waits for it until the timeout.
 ///
-/// Old versions stay while a snapshot is read at least once in each life time, for at most a day (T19). After that,
-/// reads fail with [`Error::Aborted`].
+/// The snapshot's versions are protected from GC for as long as it is read at least once in each `gc.life-time`, and
+/// for at most a day (T19). After that, reads fail with [`Error::Aborted`].
 #[derive(Clone)]
 pub struct Snapshot {
     pub(crate) cluster: ClusterSession,
@@ -49,14 +54,14 @@ pub struct Versioned {
     pub commit: Timestamp,
 }
 
-/// The choices of [`Snapshot::scan_versioned`].
+/// The options of [`Snapshot::scan_versioned`].
 #[derive(Clone, Copy, Debug)]
 pub struct VersionScan {
-    /// The most pairs.
+    /// The most pairs that the scan returns.
     pub limit: usize,
-    /// From the largest key down.
+    /// Whether the scan goes from the largest key down.
     pub is_backward: bool,
-    /// All values come empty.
+    /// Whether the values are left out, and come empty.
     pub keys_only: bool,
 }
 
@@ -109,32 +114,33 @@ impl Snapshot {
         Self { cluster, timestamp, is_at_replica: false }
     }
 
-    /// Says whether reads try the nearest replica before the leader. Their results are the same (V9).
+    /// Sets whether reads try the nearest replica before the leader. The results are the same either way (V9).
     #[must_use]
     pub fn at_replica(self, is_at_replica: bool) -> Self {
         Self { is_at_replica, ..self }
     }
 
-    /// The snapshot has the transactions that are committed at or before this timestamp.
+    /// Returns the snapshot's timestamp. The snapshot includes the transactions that committed at or before it.
     pub fn timestamp(&self) -> Timestamp {
         self.timestamp
     }
 
-    /// For the locks that one read meets. A store uses this for a client that may not resolve locks itself.
+    /// Returns a resolver for the locks that one read at this timestamp meets. A store also uses this on behalf of a
+    /// client that may not resolve locks itself.
     pub fn lock_resolver(&self) -> LockResolver<'_> {
         LockResolver::new(&self.cluster, self.timestamp)
     }
 
-    /// The value of a key.
+    /// Returns the value of a key.
     ///
     /// # Errors
-    /// `Locked` or `Request` after the timeout; `Aborted` if the snapshot is older than the safe point. The same holds
-    /// for all reads.
+    /// `Locked` or `Request` after the timeout; `Aborted` if the snapshot is older than the GC safe point. All reads
+    /// have these errors.
     pub async fn get(&self, key: impl Into<Bytes>) -> Result<Option<Bytes>, Error> {
         self.read(key.into()).await
     }
 
-    /// The values of keys, in the order of the keys.
+    /// Returns the values of several keys, in the order in which the keys are given.
     pub async fn batch_get(
         &self,
         keys: impl IntoIterator<Item = impl Into<Bytes>>,
@@ -144,30 +150,31 @@ impl Snapshot {
         Ok(keys.iter().map(|key| found.get(key).cloned()).collect())
     }
 
-    /// The first `limit` pairs of a range, in the order of their keys. Fewer pairs mean that the range has no more.
+    /// Returns the first `limit` pairs of a range, in the order of their keys. Fewer pairs mean that the range has no
+    /// more.
     pub async fn scan(&self, range: KeyRange, limit: usize) -> Result<Vec<(Bytes, Bytes)>, Error> {
         self.read_range(range, limit, Direction::Forward).await
     }
 
-    /// The last `limit` pairs of a range, from the largest key down.
+    /// Returns the last `limit` pairs of a range, from the largest key down.
     pub async fn scan_back(&self, range: KeyRange, limit: usize) -> Result<Vec<(Bytes, Bytes)>, Error> {
         self.read_range(range, limit, Direction::Backward).await
     }
 
-    /// The first pairs of a range, as a rule a few megabytes of them, and the rest of the range.
+    /// Returns the first pairs of a range, normally a few megabytes of them, and the rest of the range.
     pub async fn scan_page(&self, range: KeyRange) -> Result<(Vec<(Bytes, Bytes)>, Option<KeyRange>), Error> {
-        // The first request only learns the sizes, because the values may be large.
+        // The values may be large, so the first request asks for only two pairs, to learn their size.
         let limits = Limits { first_page: 2, pairs: 4 * MAX_PAGE_LENGTH, bytes: PAGE_BYTES / 4, keys_only: false };
         self.read_pages(range, limits, Direction::Forward).await
     }
 
-    /// The first keys of a range with empty values, and the rest of the range.
+    /// Returns the first `most` keys of a range with empty values, and the rest of the range.
     pub(crate) async fn scan_keys(&self, range: KeyRange, most: usize) -> Result<(Pairs, Option<KeyRange>), Error> {
         let limits = Limits { first_page: most, pairs: most, bytes: usize::MAX, keys_only: true };
         self.read_pages(range, limits, Direction::Forward).await
     }
 
-    /// One page of a stream, and the rest of the range.
+    /// Returns the next page for a streaming scan, and the rest of the range.
     pub(crate) async fn read_page(
         &self,
         range: KeyRange,
@@ -178,8 +185,8 @@ impl Snapshot {
         self.read_pages(range, Limits { first_page: pairs, pairs, bytes: PAGE_BYTES, keys_only }, direction).await
     }
 
-    /// One page of the keys that have a value or a lock, with empty values, and the rest of the range. Waits for no
-    /// lock (T34).
+    /// Returns one page of the keys that have a value or a lock, with empty values, and the rest of the range. A scan
+    /// with `skip_locked` then tries to lock these keys. This call waits for no lock (T34).
     pub(crate) async fn read_candidates(
         &self,
         range: KeyRange,
@@ -207,7 +214,7 @@ impl Snapshot {
         }
     }
 
-    /// The value of a key, with its commit timestamp.
+    /// Returns the value of a key, with its commit timestamp.
     pub async fn get_versioned(&self, key: Bytes) -> Result<Option<Versioned>, Error> {
         let found = self.read_key(key.clone(), true).await?;
         found
@@ -215,13 +222,14 @@ impl Snapshot {
             .transpose()
     }
 
-    /// The same for several keys, with one request for each region. Absent keys are left out.
+    /// Returns the values of several keys, with their commit timestamps. The keys are batched by region. Absent keys
+    /// are left out.
     pub async fn batch_get_versioned(&self, keys: Vec<Bytes>) -> Result<BTreeMap<Bytes, Versioned>, Error> {
         self.read_batches(keys, BatchGetRequest { need_commit_ts: true, ..Default::default() }, Versioned::of).await
     }
 
-    /// The first pairs of a range with their commit timestamps, as a rule a few megabytes of them at most, and the rest
-    /// of the range.
+    /// Returns the first pairs of a range with their commit timestamps, normally at most a few megabytes of them, and
+    /// the rest of the range.
     pub async fn scan_versioned(
         &self,
         range: KeyRange,
@@ -233,8 +241,8 @@ impl Snapshot {
         self.read_pages(range, limits, if is_backward { Direction::Backward } else { Direction::Forward }).await
     }
 
-    /// How many keys of a range have a value. The stores count them, in 16 regions at a time. A leader remembers its
-    /// counts, so a later one reads little more than the keys that were written since (G5).
+    /// Returns how many keys of a range have a value. The stores count them, in 16 regions at a time. A leader caches
+    /// its counts, so a later count reads little more than the keys that were written since (G5).
     pub async fn count(&self, range: KeyRange) -> Result<u64, Error> {
         let walks = self.cluster.parts(range).await?.into_iter().map(|part| {
             let limits = Limits { first_page: FIRST_PAGE_PAIRS, pairs: usize::MAX, bytes: usize::MAX, keys_only: true };
@@ -252,7 +260,7 @@ impl Snapshot {
         Box::pin(async move { Ok(self.read_key(key, false).await?.map(|(value, _)| value)) })
     }
 
-    /// The value of a key, and on request its commit timestamp.
+    /// Returns the value of a key, and its commit timestamp if `need_commit_ts` is set.
     async fn read_key(&self, key: Bytes, need_commit_ts: bool) -> Result<Option<(Bytes, u64)>, Error> {
         let mut resolver = self.lock_resolver();
         let version = self.timestamp.get();
@@ -267,12 +275,13 @@ impl Snapshot {
         }
     }
 
-    /// The keys that have a value.
+    /// Returns the values of those keys that have one.
     pub(crate) fn read_all(&self, keys: Vec<Bytes>) -> BoxFuture<'_, Result<BTreeMap<Bytes, Bytes>, Error>> {
         self.read_batches(keys, BatchGetRequest::default(), |pair| Ok(pair.value))
     }
 
-    /// The same, on request with the start timestamps of the writers. A store of release 0.3 gives zeros.
+    /// Like `read_all`. If `need_start_ts` is set, each value comes with the start timestamp of the transaction that
+    /// wrote it. A store of release 0.3 returns zero for that.
     pub(crate) async fn read_keys(
         &self,
         keys: Vec<Bytes>,
@@ -282,7 +291,8 @@ impl Snapshot {
         self.read_batches(keys, wishes, |pair| Ok((pair.value, Timestamp(pair.start_ts)))).await
     }
 
-    /// `wishes` says which timestamps the pairs are to have.
+    /// Reads keys with batch gets, and converts each found pair with `make`. The `BatchGetRequest` is a template for
+    /// the requests, and says which timestamps the pairs must have.
     fn read_batches<T: Send + 'static>(
         &self,
         mut keys: Vec<Bytes>,
@@ -334,7 +344,7 @@ impl Snapshot {
         Box::pin(async move { Ok(self.read_pages(range, limits, direction).await?.0) })
     }
 
-    /// Gives the rest of the range too.
+    /// Scans until the range ends or a limit is reached. Returns the pairs, and the rest of the range.
     async fn read_pages<P: Scanned>(
         &self,
         range: KeyRange,
@@ -346,7 +356,8 @@ impl Snapshot {
         Ok((pairs, rest))
     }
 
-    /// Gives the number of the pairs, and the rest of the range. Without a list for the pairs, the stores count them.
+    /// Scans page by page, and appends the pairs to `pairs`. If that is `None`, the stores only count the pairs.
+    /// Returns the number of pairs, and the rest of the range.
     fn walk<'a, P: Scanned>(
         &'a self,
         range: KeyRange,
@@ -361,7 +372,8 @@ impl Snapshot {
             let mut count = 0;
             let mut bytes = 0;
             let mut page = PageSize::new(first_page);
-            // Locks take the places of pairs. So after locks a page may be longer than the pairs that are still wanted.
+            // A lock takes the place of a pair in a page. So once the scan has met locks, it asks for `spare` more
+            // entries than it needs, and finds many locks with one request.
             let mut spare = 0;
             while let Some(range) = rest.clone().filter(|range| !range.is_empty() && count < limit && bytes < max_bytes)
             {
@@ -408,7 +420,7 @@ impl Snapshot {
         })
     }
 
-    /// Tells a store which locks the read may pass, and whether a follower may serve it.
+    /// Builds the context that tells a store which locks the read may ignore, and whether a follower may serve it.
     fn context(&self, resolver: &LockResolver<'_>) -> Option<Context> {
         let mut context = self.is_at_replica.then(|| Context { replica_read: true, ..Default::default() });
         resolver.name_pushed(&mut context);
@@ -430,12 +442,13 @@ impl Snapshot {
     }
 }
 
-/// `commit_ts` is zero if the store has named none.
+/// Checks that a returned version is not newer than the snapshot. `commit_ts` is zero if the store has not reported it.
 fn check_visible(commit_ts: u64, at: Timestamp) -> Result<(), Error> {
     Error::require(commit_ts <= at.get(), "a snapshot shows no later commit")
 }
 
-/// Checks the pairs of a page. The scan goes on behind the last one, so a wrong key makes it skip or repeat others.
+/// Checks the order, the range and the timestamps of a page's pairs. The scan continues after the last key, so a wrong
+/// key would make it skip or repeat other keys.
 fn check_page(page: &[KvPair], range: &KeyRange, direction: Direction, at: Timestamp) -> Result<(), Error> {
     let pairs = || page.iter().filter(|pair| pair.error.is_none());
     let is_ordered = pairs().is_sorted_by(|one, next| match direction {
@@ -447,8 +460,8 @@ fn check_page(page: &[KvPair], range: &KeyRange, direction: Direction, at: Times
     pairs().try_for_each(|pair| check_visible(pair.commit_ts, at))
 }
 
-/// The pairs of a page before its first lock, and all its locks. The pairs behind a lock are read again after it.
-/// Nothing behind the `wanted` pairs counts.
+/// Returns the pairs of a page before its first lock, and the page's locks. The pairs after a lock are dropped, and
+/// read again once the lock is resolved. The page is ignored from the point where `wanted` pairs are found.
 fn until_lock<P: Scanned>(page: Vec<KvPair>, wanted: usize) -> Result<(Vec<P>, Vec<LockInfo>), Error> {
     let mut pairs = Vec::new();
     let mut locks = Vec::new();
@@ -463,7 +476,7 @@ fn until_lock<P: Scanned>(page: Vec<KvPair>, wanted: usize) -> Result<(Vec<P>, V
     Ok((pairs, locks))
 }
 
-/// The part of a range that a scan reads from a key on.
+/// Returns the part of a range that a scan reads from `key` on, including that key.
 fn from(range: KeyRange, key: &Bytes, direction: Direction) -> KeyRange {
     match direction {
         Direction::Forward => KeyRange::new(key.clone(), range.end),
@@ -471,7 +484,7 @@ fn from(range: KeyRange, key: &Bytes, direction: Direction) -> KeyRange {
     }
 }
 
-/// The part of a range that a scan reads after a key.
+/// Returns the part of a range that a scan reads after `key`, if there is any.
 pub(crate) fn behind(range: KeyRange, key: &Bytes, direction: Direction) -> Option<KeyRange> {
     let rest = match direction {
         Direction::Forward => Some(KeyRange::new(successor(key), range.end)),
@@ -481,7 +494,7 @@ pub(crate) fn behind(range: KeyRange, key: &Bytes, direction: Direction) -> Opti
     rest.filter(|rest| !rest.is_empty())
 }
 
-/// The part of a range that a scan has read when it has given a key.
+/// Returns the part of a range that a scan reads up to `key`, including that key.
 pub(crate) fn through(range: KeyRange, key: &Bytes, direction: Direction) -> KeyRange {
     match direction {
         Direction::Forward => KeyRange::new(range.start, successor(key)),

@@ -34,7 +34,7 @@ pub(crate) struct Codec<K, V> {
 }
 
 impl<K, V> TypedRange<K, V> {
-    /// The stored keys of the range, for calls that take bytes.
+    /// Returns the range of the stored keys, for calls that take bytes.
     pub fn bytes(&self) -> &KeyRange {
         &self.range
     }
@@ -73,7 +73,7 @@ impl<K: Send + 'static, V: Send + 'static> IntoRange for TypedRange<K, V> {
     }
 }
 
-// By hand: a derived copy would need keys and values that can be copied.
+// `Clone` is not derived, because that would require `K: Clone` and `V: Clone`.
 impl<K, V> Clone for Codec<K, V> {
     fn clone(&self) -> Self {
         *self
