@@ -1,4 +1,4 @@
-//! Single reads and writes, each a transaction of its own.
+//! The single reads and writes of a `Database`. Each is a transaction of its own.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::transaction::Transaction;
 use crate::typed::IntoRange;
 
 impl Database {
-    /// The value of a key.
+    /// Returns the value of a key.
     pub fn get(&self, key: impl AsRef<[u8]>) -> TxnOperation<'static, Option<Bytes>> {
         let txn = self.reader();
         let key = copied(key);
@@ -24,7 +24,7 @@ impl Database {
         Pending::new(async move { logged(log.as_deref(), "get", &key, txn?.get(&key)).await }.boxed())
     }
 
-    /// The values of keys at one moment, in the order of the keys.
+    /// Returns the values of several keys from one snapshot, in the order in which the keys are given.
     pub fn get_many(
         &self,
         keys: impl IntoIterator<Item = impl AsRef<[u8]>>,
@@ -34,8 +34,8 @@ impl Database {
         Pending(Box::pin(async move { txn?.get_many(keys).await }))
     }
 
-    /// About how long a key still lives, unless its lease is renewed. For a table, give `TABLE.key(…)`.
-    /// After an outage, the key lives longer than this.
+    /// Returns about how long a key still lives, unless its lease is renewed. For a key of a table, pass
+    /// `TABLE.key(…)`. An outage of the cluster does not count as time, so the key may live longer than this.
     pub fn ttl(&self, key: impl AsRef<[u8]>) -> TxnOperation<'static, Ttl> {
         let (client, leases) = (self.client(), self.key_leases());
         let key = copied(key);
@@ -52,7 +52,8 @@ impl Database {
         }))
     }
 
-    /// A scan of a [range](IntoRange) of bytes, or of a table. It shows one moment: that of its first read.
+    /// Returns a scan of a [range](IntoRange) of bytes, or of a table. The whole scan reads one snapshot, which is
+    /// taken at its first read.
     pub fn range<R: IntoRange>(&self, range: R) -> Scan<R::Key, R::Value> {
         Scan::new(self, range)
     }
@@ -64,7 +65,7 @@ impl Database {
         self.write(move |txn| txn.put(&key, &value))
     }
 
-    /// Sets the value of a key [for a time](Transaction::put_for).
+    /// Sets the value of a key, and has the key [deleted after `ttl`](Transaction::put_for).
     pub fn put_for(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>, ttl: Duration) -> TxnOperation<'static, ()> {
         let pair = (copied(key), copied(value));
         let body = move |txn: Transaction| {
@@ -77,8 +78,8 @@ impl Database {
     /// Deletes the keys of a range or a table of any size, in transactions of 512 keys. After an error a part may be
     /// gone, so call again. A key that is written meanwhile may stay. [`Transaction::delete_range`] is atomic.
     ///
-    /// The records of servers stay: those of leases and locks, and the keys of the etcd port. An embedded store
-    /// deletes its records of leases too, so its locks end.
+    /// At servers, their own records are not deleted: those of leases and locks, and the keys of the etcd gateway. In
+    /// an embedded store the records of leases are deleted too, if they lie in the range, so its locks end.
     pub fn delete_range(&self, range: impl IntoRange) -> TxnOperation<'static, ()> {
         let client = self.writer();
         let range = range.into_range().range;

@@ -1,4 +1,4 @@
-//! Leases, locks and elections.
+//! The methods of `Database` for key leases, and for the distributed locks and elections that are built on them.
 
 use std::time::Duration;
 
@@ -13,8 +13,8 @@ use crate::pending::{Pending, TxnOperation};
 
 impl Database {
     /// Grants a lease. Keys that are [put with it](crate::Transaction::put_leased) are deleted when the lease is
-    /// revoked, or when it was not renewed for `ttl`. That time is at least one second. An outage of the cluster does
-    /// not count.
+    /// revoked, or when it was not renewed for `ttl`. `ttl` must be at least one second. The time of an outage of the
+    /// cluster does not count towards it.
     ///
     /// ```no_run
     /// # use {std::time::Duration, txn::api::{watch::*, *}};
@@ -28,7 +28,7 @@ impl Database {
     /// ```
     ///
     /// # Errors
-    /// `Request` without leases, or if `ttl` is out of bounds; and those of a transaction.
+    /// `Request` if the store has no leases, or if `ttl` is out of bounds; and the errors of a transaction.
     pub fn lease(&self, ttl: Duration) -> TxnOperation<'static, Lease> {
         let leases = self.key_leases();
         Pending::new(async move { leases?.grant(ttl).await }.boxed())
@@ -63,25 +63,25 @@ impl Database {
         Pending::new(async move { leases?.lock(&name, ttl).await }.boxed())
     }
 
-    /// [`lock`](Self::lock), but gives `None` if the lock has a holder.
+    /// Like [`lock`](Self::lock), but returns `None` instead of waiting if the lock has a holder.
     ///
     /// # Errors
-    /// The same.
+    /// The errors of `lock`.
     pub fn try_lock(&self, name: impl AsRef<[u8]>, ttl: Duration) -> TxnOperation<'static, Option<Lock>> {
         let leases = self.key_leases();
         let name = copied(name);
         Pending::new(async move { leases?.try_lock(&name, ttl).await }.boxed())
     }
 
-    /// The election with this name, for candidates and for observers. Sends nothing.
+    /// Returns the election with this name, for candidates and for observers. The call sends no request.
     ///
     /// # Errors
-    /// `Request` without leases, or for a name that is empty or longer than 1 KiB.
+    /// `Request` if the store has no leases, or for a name that is empty or longer than 1 KiB.
     pub fn election(&self, name: impl AsRef<[u8]>) -> Result<Election, Error> {
         self.key_leases()?.election(name.as_ref())
     }
 
-    /// The leases of all processes.
+    /// Returns the registry, which finds and lists the leases of all processes.
     pub fn leases(&self) -> LeaseRegistry {
         LeaseRegistry(self.clone())
     }
@@ -99,25 +99,26 @@ impl Database {
 pub struct LeaseRegistry(Database);
 
 impl LeaseRegistry {
-    /// The handle of a lease that any process has granted. Sends nothing, so the lease may have ended.
+    /// Returns the handle of a lease that any process has granted. The call sends no request, so the lease may have
+    /// ended.
     ///
     /// # Errors
-    /// `Request` without leases.
+    /// `Request` if the store has no leases.
     pub fn get(&self, id: impl Into<LeaseId>) -> Result<Lease, Error> {
         Ok(self.0.key_leases()?.lease(id.into()))
     }
 
-    /// The first `limit` living leases whose ids lie above `after`, in the order of their ids.
+    /// Returns the first `limit` living leases whose ids lie above `after`, in the order of their ids.
     ///
     /// # Errors
-    /// `Request` without leases, and those of a read.
+    /// `Request` if the store has no leases, and the errors of a read.
     pub fn list(&self, after: Option<LeaseId>, limit: usize) -> TxnOperation<'static, Vec<LeaseId>> {
         let leases = self.0.key_leases();
         Pending::new(async move { leases?.list(after, limit).await }.boxed())
     }
 
-    /// Why leases do not expire, if this embedded store has been behind with them for ten seconds. Servers tell that in
-    /// `raftyard ctl health`.
+    /// Returns the reason why leases do not expire, if this embedded store has been late in revoking them for ten
+    /// seconds. Servers report that in `raftyard ctl health` instead.
     pub fn last_error(&self) -> Option<String> {
         self.0.parts().ok()?.reaper.as_ref()?.trouble()
     }

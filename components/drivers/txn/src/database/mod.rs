@@ -1,4 +1,12 @@
-//! The one interface of programs, over an embedded store or over a connection to servers.
+//! `Database`, the API that programs use for transactional keys.
+//!
+//! A program may embed a store, run a server in its process, or connect to remote servers. It gets the same type in
+//! each case, so `db.put("a", "1").await` and all other calls work unchanged when the program moves from one form to
+//! another. Without this type, each of the three crates would need its own copy of the API.
+//!
+//! The methods are thin wrappers around `Client`. They keep the store open, report slow operations, and keep a
+//! program's writes out of the servers' own records. `transact` has transactions, `keys` single reads and writes,
+//! `stale` stale reads, `watch` watches and queues, and `leases` leases, locks and elections.
 
 mod keys;
 mod leases;
@@ -24,7 +32,7 @@ use crate::pending::{Pending, TxnOperation};
 use crate::scan::Readable;
 use crate::transaction::Transaction;
 
-/// The longest wait for the work that ends locks.
+/// The longest time for which `close` waits for the background work that removes locks.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A cluster's transactional keys: from `connect`, `Store::database` or `Server::database`.
@@ -32,40 +40,41 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// [`transact`](Self::transact) runs a transaction. Each other read or write is a transaction of its own, with the same
 /// errors, and sees all commits that have returned. Await a result on any executor, or [`wait`](Pending::wait) for it.
 ///
-/// Make one for each process, and clone it: clones share their connections, and their questions for timestamps. They
-/// keep a store or a server in this process open.
+/// Make one for each process, and clone it: clones share their connections, and batch their requests for timestamps.
+/// While a clone exists, a store or a server in this process stays open.
 #[derive(Clone)]
 pub struct Database {
-    /// `None` at a store without transactions.
+    /// `None` if the store has no transactions. All operations then fail.
     parts: Option<Arc<DatabaseParts>>,
     closed: Option<Closed>,
     _owner: Arc<dyn Send + Sync>,
 }
 
-/// What a [`Database`] stands on.
+/// The components that a [`Database`] is made of.
 pub struct DatabaseParts {
-    /// With leases, it is their client.
+    /// The client. If there are leases, it must be the client that they use.
     pub client: Client,
-    /// The cluster.
+    /// The cluster's id.
     pub cluster: ClusterId,
-    /// How long old versions stay.
+    /// How long GC leaves old versions (`gc.life-time`).
     pub life_time: Duration,
-    /// The leases of keys.
+    /// The key leases, if the store has them.
     pub leases: Option<Leases>,
-    /// Their reaper, in an embedded store.
+    /// The task that revokes expired leases. Only an embedded store has it here.
     pub reaper: Option<Reaper>,
-    /// Takes the program's slow operations.
+    /// The log to which the program's slow operations are reported.
     pub slow_log: Option<Arc<SlowLog>>,
 }
 
 impl Database {
-    /// `owner` is dropped with the last clone.
+    /// Creates a database. `owner` keeps the store or the connection open, and is dropped with the last clone.
     #[doc(hidden)]
     pub fn new(parts: Option<Arc<DatabaseParts>>, owner: Arc<dyn Send + Sync>) -> Self {
         Self { parts, closed: None, _owner: owner }
     }
 
-    /// The same database for a program at servers. Its writes stay out of their records (T39).
+    /// Returns the same database for a program that uses servers. It refuses writes to the prefixes under which the
+    /// servers keep their own records (T39).
     #[doc(hidden)]
     #[must_use]
     pub fn sparing_records(self) -> Self {
@@ -73,11 +82,12 @@ impl Database {
         Self { closed, ..self }
     }
 
-    /// Waits until the cluster gives timestamps and serves a read, for at most `timeout`. For a process that may start
-    /// before the others.
+    /// Waits until the cluster gives timestamps and serves a read, for at most `timeout`. Call this in a process that
+    /// may start before the other members of its cluster.
     ///
     /// # Errors
-    /// `Unreachable` names the members that a new embedded cluster lacks. Otherwise the error of the last try.
+    /// `Unreachable` if a new embedded cluster still lacks members; the error names them. Otherwise the error of the
+    /// last try.
     pub fn ready(&self, timeout: Duration) -> TxnOperation<'static, ()> {
         let client = self.client();
         let parts = self.parts.clone();
@@ -86,7 +96,7 @@ impl Database {
             let began = client.host().now();
             let timestamp = client.with_timeout(timeout).timestamp().await?;
             let left = timeout.saturating_sub(client.host().now().since(began));
-            // A read of no key needs no right on any.
+            // The batch get has no keys, so it needs no permission on any key.
             let request = BatchGetRequest { version: timestamp.get(), ..Default::default() };
             Error::check(client.with_timeout(left).cluster().call(&[0], request).await?.error)
         };
@@ -99,9 +109,11 @@ impl Database {
         }))
     }
 
-    /// Waits up to a second until the ended transactions and the dropped locks of this process hold no key. After an
-    /// exit without that, other processes may wait some seconds. The last clone of a connection does it when it is
-    /// dropped, and blocks meanwhile. The database stays usable.
+    /// Waits up to a second until the finished transactions and the dropped locks of this process have released their
+    /// keys. If a process exits without this, other processes may have to wait some seconds for those keys.
+    ///
+    /// Dropping the last clone of a connection does the same, and blocks meanwhile. The database stays usable after
+    /// this call.
     pub fn close(&self) -> Pending<dyn Future<Output = ()> + Send> {
         let client = self.client();
         Pending(Box::pin(async move {
@@ -110,7 +122,7 @@ impl Database {
         }))
     }
 
-    /// A pause on any executor. In the simulator it takes simulated time, so a program needs no timer of its own.
+    /// Sleeps, on any executor. In the simulator it takes simulated time, so a program needs no timer of its own.
     ///
     /// # Errors
     /// `Request` if the store has no transactions, or is closed before the end.
@@ -120,7 +132,7 @@ impl Database {
             let executor = Arc::clone(client?.host().executor());
             let end = executor.now() + time;
             executor.sleep_until(end).await;
-            // The timers of a closed store end at once, and a loop with this pause would spin.
+            // The timers of a closed store fire at once. Report that as an error, or a loop with this sleep would spin.
             if executor.now() < end { Err(Error::closed()) } else { Ok(()) }
         }))
     }
@@ -130,7 +142,7 @@ impl Database {
         Ok(self.parts()?.client.clone())
     }
 
-    /// The client for the program's own writes.
+    /// Returns the client for the program's own writes, which refuses to write the servers' records.
     fn writer(&self) -> Result<Client, Error> {
         Ok(self.client()?.with_closed(self.closed.clone()))
     }

@@ -1,4 +1,4 @@
-//! Stale reads of a transactional store.
+//! Stale reads: snapshots at a slightly old timestamp, which a local follower can serve without contacting its leader.
 
 use std::time::Duration;
 
@@ -24,10 +24,11 @@ use crate::typed::IntoRange;
 pub struct StaleSnapshot(Snapshot);
 
 impl Database {
-    /// A snapshot that may lack the commits of the last `max_age`, and no older one. It has whole transactions only.
+    /// Returns a snapshot that may lack the commits of the last `max_age`, but no older commit. It never shows a part
+    /// of a transaction.
     ///
-    /// Snapshots share their timestamp for `max_age`, but at most for half of the life time. So the store asks the
-    /// coordinator once in that time, and the leader of each region that is read. All other reads send no message,
+    /// Snapshots share their timestamp for `max_age`, but at most for half of `gc.life-time`. In that time the store
+    /// contacts the coordinator once, and the leader of each region that is read once. All other reads send no message,
     /// unless they meet a lock. With [`Duration::ZERO`] the snapshot has all commits that have returned.
     ///
     /// ```no_run
@@ -49,17 +50,17 @@ impl Database {
 }
 
 impl StaleSnapshot {
-    /// The snapshot has the transactions that are committed at or before this timestamp.
+    /// Returns the snapshot's timestamp. The snapshot includes the transactions that committed at or before it.
     pub fn timestamp(&self) -> Timestamp {
         self.0.timestamp()
     }
 
-    /// The value of a key.
+    /// Returns the value of a key.
     pub fn get(&self, key: impl AsRef<[u8]>) -> TxnOperation<'_, Option<Bytes>> {
         Pending::new(self.0.get(copied(key)).boxed())
     }
 
-    /// The values of keys, in the order of the keys.
+    /// Returns the values of several keys, in the order in which the keys are given.
     pub fn get_many(&self, keys: impl IntoIterator<Item = impl AsRef<[u8]>>) -> TxnOperation<'_, Vec<Option<Bytes>>> {
         let keys: Vec<Bytes> = keys.into_iter().map(copied).collect();
         Pending::new(self.0.batch_get(keys).boxed())
@@ -70,7 +71,7 @@ impl StaleSnapshot {
         self.get_many(keys)
     }
 
-    /// A scan of a [range](IntoRange) of bytes, or of a table.
+    /// Returns a scan of a [range](IntoRange) of bytes, or of a table.
     pub fn range<R: IntoRange>(&self, range: R) -> Scan<R::Key, R::Value> {
         Scan::new(self, range)
     }

@@ -1,4 +1,4 @@
-//! How transactions begin.
+//! The methods of `Database` that run or begin a transaction.
 
 use std::pin::pin;
 
@@ -15,7 +15,8 @@ impl Database {
     /// After a conflict or a deadlock `body` runs again in a new transaction, until the timeout. So
     /// `body` should have no other effect. It awaits its reads, also when the caller [waits](Pending::wait).
     ///
-    /// The transactions of one process queue at a busy key. While that queue moves, the wait may last twelve timeouts.
+    /// The transactions of one process queue for a hot key. While that queue moves, the wait may last up to twelve
+    /// times the timeout.
     ///
     /// Write `async |txn|`, without `move`. The closure then borrows the variables around it, and the future is `Send`
     /// if they are `Sync`. It cannot change these variables: return a result instead.
@@ -35,8 +36,8 @@ impl Database {
     ///
     /// # Errors
     /// The error of `body`, or of the commit. After [`Undetermined`](Error::Undetermined) the transaction may be
-    /// committed, now or later; after any other error it has no effect. A commit goes on if its future is dropped, so
-    /// the end of a timeout of your own is an unknown outcome too.
+    /// committed, now or later; after any other error it has no effect. A commit continues if its future is dropped. So
+    /// if you put a timeout of your own around this call, treat its expiry as an unknown outcome too.
     pub fn transact<T, F, B>(&self, body: B) -> Pending<impl Future<Output = Result<T, Error>> + use<T, F, B>>
     where
         B: FnMut(Transaction) -> F,
@@ -48,7 +49,7 @@ impl Database {
     /// [`transact`](Self::transact) with options, and with errors of the program's own type.
     ///
     /// # Errors
-    /// The same.
+    /// The errors of `transact`.
     pub fn transact_with<T, E, F, B>(
         &self,
         options: TxnOptions,

@@ -1,4 +1,5 @@
-//! Watches, their holds, and queues.
+//! The methods of `Database` for watches (change feeds), for the holds that keep their history from GC, and for job
+//! queues.
 
 use types::Timestamp;
 
@@ -28,8 +29,8 @@ impl Database {
     /// # }
     /// ```
     ///
-    /// A thread writes `for batch in db.watch(…).wait()?.wait()`. A watch does not keep its store open, and fails
-    /// when it closes.
+    /// Blocking code writes `for batch in db.watch(…).wait()?.wait()`. A watch does not keep its store open, and fails
+    /// when the store closes.
     ///
     /// # Errors
     /// [`HistoryGone`](crate::watch::WatchError::HistoryGone) for a start that is older than the life time and has no
@@ -49,7 +50,8 @@ impl Database {
         }))
     }
 
-    /// The receiving end of a queue, whose jobs are the keys of a [range](IntoRange) or of a table. Sends nothing.
+    /// Returns the receiving end of a job queue, whose jobs are the keys of a [range](IntoRange) or of a table. The
+    /// call sends no request.
     ///
     /// # Errors
     /// `Request`, when the store has no transactions.
@@ -57,11 +59,13 @@ impl Database {
         Ok(self.writer()?.consumer(self.parts()?.cluster, range))
     }
 
-    /// Sets or moves a hold. A cursor with this [timestamp](crate::watch::Cursor::timestamp) or a later one then
-    /// resumes until the hold ends. [`WatchOptions::hold`](field@WatchOptions::hold) does this for you.
+    /// Sets a hold at `at`, or moves it there. A hold keeps old versions from GC, so a cursor with this
+    /// [timestamp](crate::watch::Cursor::timestamp) or a later one can resume until the hold ends.
+    /// [`WatchOptions::hold`](field@WatchOptions::hold) does this for you.
     ///
     /// # Errors
-    /// `HistoryGone` if the hold comes too late; `Invalid`; `Failed` as for [`watch`](Self::watch).
+    /// `HistoryGone` if GC has already passed `at`; `Invalid` for a bad name or TTL; `Failed` as for
+    /// [`watch`](Self::watch).
     pub fn set_hold(&self, hold: Hold, at: Timestamp) -> WatchOperation<()> {
         let client = self.client();
         Pending::new(Box::pin(async move { client?.set_hold(&hold, at).await }))
@@ -70,7 +74,7 @@ impl Database {
     /// Ends a hold, if it exists. A watch with this hold sets it again, so drop the watch first.
     ///
     /// # Errors
-    /// `Invalid`; `Failed` as for [`watch`](Self::watch).
+    /// `Invalid` for a bad name; `Failed` as for [`watch`](Self::watch).
     pub fn remove_hold(&self, name: &str) -> WatchOperation<()> {
         let client = self.client();
         let name = name.to_owned();

@@ -1,4 +1,9 @@
-//! Why an operation of a transaction has failed.
+//! The errors of transactions and watches, and their translation from the stores' responses.
+//!
+//! A caller must know whether it may repeat a failed call. For example, a transfer that has failed with `Conflict` has
+//! had no effect, and can run again. A transfer whose commit got no answer may have moved the money, and a second run
+//! could move it twice. So that case has a variant of its own, `Undetermined`, and every other error of a commit
+//! promises that nothing was written. Each error also has a stable code, and a kind that says what to do.
 
 mod watch;
 
@@ -12,8 +17,8 @@ pub use self::watch::WatchError;
 use crate::lease_records::LeaseId;
 use crate::readable::ReadableKey;
 
-/// The protocol's words for a pessimistic lock that has expired, or was lost with its leader. Released clients
-/// look for them, so they never change.
+/// The texts with which a store reports a pessimistic lock that has expired, or was lost with its leader. Released
+/// clients search for these texts, so they never change.
 const LOST_LOCK: [&str; 2] = ["PessimisticLockNotFound", "PessimisticLockRolledBack"];
 
 /// Why an operation has failed. From a commit, every error but [`Undetermined`](Self::Undetermined) promises that the
@@ -27,7 +32,8 @@ pub enum Error {
         /// The key.
         key: Bytes,
     },
-    /// The wait for a lock would never end. The transaction is rolled back, so the other ones can go on.
+    /// The wait for a lock would never end, because transactions wait for each other. This transaction is rolled back,
+    /// so that the others can continue.
     #[error("the wait for key {} closes a cycle of {} transactions: run the transaction again", ReadableKey(.key), .cycle.len())]
     Deadlock {
         /// The key.
@@ -49,10 +55,10 @@ pub enum Error {
         /// The start timestamp of the lock's transaction.
         holder: Timestamp,
     },
-    /// The transaction has passed a limit, is older than the safe point, or was used after its end.
+    /// The transaction has exceeded a limit, is older than the GC safe point, or was used after its end.
     #[error("transaction aborted: {reason}")]
     Aborted {
-        /// The cause, and the way out.
+        /// The cause, and what to do about it.
         reason: String,
     },
     /// A region or the oracle has refused a request, or has not answered in time. Never [`RequestError::Undetermined`].
@@ -77,7 +83,7 @@ pub enum Error {
     Undecodable {
         /// The table's name.
         table: &'static str,
-        /// The key, for people.
+        /// The key, as readable text.
         key: Box<str>,
         /// What is wrong.
         reason: Box<str>,
@@ -85,27 +91,27 @@ pub enum Error {
     /// The sum of an `add` overflows, or the key's value is no number. The transaction has ended.
     #[error("cannot add to key {key}: {reason}")]
     CannotAdd {
-        /// The key, for people.
+        /// The key, as readable text.
         key: String,
-        /// The cause, and the way out.
+        /// The cause, and what to do about it.
         reason: String,
     },
-    /// No server has answered `connect` within the timeout, or `ready` has waited in vain for members.
+    /// No server has answered `connect` within the timeout, or `ready` has timed out while members were missing.
     #[error("cannot connect: {reason}")]
     Unreachable {
-        /// The cause, and the way out.
+        /// The cause, and what to do about it.
         reason: String,
     },
     /// The cluster is a standby, which only its replicator may write.
     #[error("this cluster is a standby, and takes no writes: use the primary cluster")]
     Standby,
-    /// A watch has failed, and `?` has brought its error here.
+    /// A watch has failed. The operator `?` converts a `WatchError` into this variant.
     #[error(transparent)]
     Watch(Box<WatchError>),
 }
 
 impl Error {
-    /// The error of an operation that may have had an effect before this error.
+    /// Converts the error to `Undetermined`, for an operation that may have had an effect before it failed.
     pub(crate) fn undetermined(self) -> Self {
         Self::Undetermined { reason: self.to_string() }
     }
@@ -129,7 +135,7 @@ impl Error {
         })
     }
 
-    /// What the program should do.
+    /// Returns the kind of the error, which says what the program should do.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Conflict { .. } | Self::Deadlock { .. } => ErrorKind::Conflict,
@@ -171,7 +177,8 @@ impl Error {
         matches!(self, Self::LeaseEnded { .. })
     }
 
-    /// Whether a watch must begin again with a snapshot, because its history is collected. The kind is `Invalid`.
+    /// Whether a watch must begin again with a snapshot, because GC has removed versions that it needs. The kind is
+    /// `Invalid`.
     pub fn is_history_gone(&self) -> bool {
         matches!(self, Self::Watch(error) if error.is_history_gone())
     }
@@ -180,7 +187,7 @@ impl Error {
         self.kind() == ErrorKind::Denied
     }
 
-    /// Whether a task that waits through outages must give up.
+    /// Returns whether the error is permanent, so that even a task that retries through outages must give up.
     pub(crate) fn is_final(&self) -> bool {
         match self {
             Self::Request(error) => !error.is_retryable(),
@@ -197,7 +204,9 @@ impl Error {
         Self::Aborted { reason: reason.into() }
     }
 
-    /// Fails if the answers of the stores break a rule. Not for an answer that may have committed the caller's writes.
+    /// Fails with `Aborted` unless `holds` is true. It checks a store's answer against an invariant, which `rule`
+    /// states. Do not use it on an answer that may have committed the caller's writes: `Aborted` promises that nothing
+    /// was committed.
     pub(crate) fn require(holds: bool, rule: &str) -> Result<(), Self> {
         if holds {
             return Ok(());
@@ -209,7 +218,7 @@ impl Error {
         Self::Request(RequestError::Invalid { reason: reason.into() })
     }
 
-    /// For a task that its store has dropped.
+    /// Returns the error for work that was cancelled because its store has closed.
     pub(crate) fn closed() -> Self {
         Self::Request(RequestError::closed("open it again"))
     }
@@ -218,7 +227,7 @@ impl Error {
         Self::Locked { key: lock.key.clone(), holder: Timestamp(lock.lock_version) }
     }
 
-    /// The meaning of a store's error for a caller that does not wait for locks.
+    /// Converts a store's `KeyError`. A lock becomes a conflict, so this is for callers that do not wait for locks.
     pub(crate) fn of_key(error: KeyError) -> Self {
         match error {
             KeyError { locked: Some(lock), .. } => Self::Conflict { key: lock.key },
@@ -233,8 +242,9 @@ impl Error {
         }
     }
 
-    /// The store aborts a transaction that has lost a pessimistic lock, and only the text says so. For the caller that
-    /// is a conflict: a new run may succeed. `keys` are those of the request, which has at least one.
+    /// Converts the error to `Conflict` if it reports a lost pessimistic lock, because a retry of the transaction may
+    /// succeed. The store reports that loss as an abort, and only the text identifies it. `keys` are the keys of the
+    /// request, and must be at least one.
     pub(crate) fn or_lost_lock(self, keys: &[Bytes]) -> Self {
         let is_lost = |reason: &str| LOST_LOCK.iter().any(|word| reason.contains(word));
         match self {
@@ -251,14 +261,15 @@ impl Error {
         error.map_or(Ok(()), |error| Err(Self::of_key(*error)))
     }
 
-    /// The lock that has stopped a request. Any other error of the store is a failure.
+    /// Returns the lock that has blocked a request. Any other `KeyError` is returned as an error.
     pub(crate) fn lock_in(mut error: KeyError) -> Result<LockInfo, Self> {
         error.locked.take().map(|lock| *lock).ok_or_else(|| Self::of_key(error))
     }
 }
 
 impl From<RequestError> for Error {
-    /// One request without an answer does not make a transaction undetermined. The commit judges that (T23).
+    /// A single request without an answer does not make the transaction undetermined, so it becomes "busy". Only the
+    /// commit can tell whether the outcome is unknown (T23).
     fn from(error: RequestError) -> Self {
         match error {
             RequestError::Undetermined { reason } => Self::Request(RequestError::ServerIsBusy { reason }),

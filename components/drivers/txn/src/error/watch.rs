@@ -1,4 +1,4 @@
-//! Why a watch has not begun, or has ended.
+//! The errors with which a watch (a change feed) fails to open, or ends.
 
 use bytes::Bytes;
 use types::{ClusterId, ErrorCode, ErrorKind, RequestError, Timestamp};
@@ -10,7 +10,7 @@ use crate::readable::ReadableKey;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum WatchError {
-    /// Some of the changes behind the watch's position may be collected.
+    /// GC may have removed some of the changes that the watch has not delivered yet.
     #[error(
         "the history up to timestamp {oldest} is gone: begin again with a snapshot; a hold keeps the history of a cursor"
     )]
@@ -35,13 +35,14 @@ pub enum WatchError {
         /// A key of that part.
         key: Bytes,
     },
-    /// The range, the cursor or the hold makes no sense.
+    /// The range, the cursor or the hold is not valid.
     #[error("invalid watch: {reason}")]
     Invalid {
-        /// The cause, and the way out.
+        /// The cause, and what to do about it.
         reason: String,
     },
-    /// A faulty client has committed a key at or below a mark that was given out.
+    /// A faulty client has committed a key at or below a resolved timestamp (a *mark*) that the watch had already
+    /// delivered.
     #[error(
         "key {} was committed at timestamp {commit}, below a mark of the watch: find the client that invents timestamps, \
          and begin again with a snapshot",
@@ -53,8 +54,8 @@ pub enum WatchError {
         /// The timestamp of its commit.
         commit: Timestamp,
     },
-    /// The store is closed, a request was refused for good, or the coordinator has not answered while the watch was
-    /// opened. The last cursor stays valid.
+    /// The store is closed, a request was refused permanently, or the coordinator has not answered while the watch was
+    /// being opened. The last cursor stays valid.
     #[error(transparent)]
     Failed(#[from] Error),
 }
@@ -72,7 +73,7 @@ impl WatchError {
         })
     }
 
-    /// What the program should do.
+    /// Returns the kind of the error, which says what the program should do.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Failed(error) => error.kind(),
@@ -81,7 +82,8 @@ impl WatchError {
         }
     }
 
-    /// Whether the watch must begin again with a snapshot, because its history is collected. The kind is `Invalid`.
+    /// Whether the watch must begin again with a snapshot, because GC has removed versions that it needs. The kind is
+    /// `Invalid`.
     pub const fn is_history_gone(&self) -> bool {
         matches!(self, Self::HistoryGone { .. })
     }
@@ -90,12 +92,14 @@ impl WatchError {
         Self::Invalid { reason: reason.into() }
     }
 
-    /// Fails if an answer names the safe point (W14).
+    /// Fails with `HistoryGone` unless `oldest_ts` is zero. A store sets this field of its answer to the safe point if
+    /// the watch's position lies below it (W14).
     pub(crate) fn check_history(oldest_ts: u64) -> Result<(), Self> {
         if oldest_ts == 0 { Ok(()) } else { Err(Self::HistoryGone { oldest: Timestamp(oldest_ts) }) }
     }
 
-    /// The text of an error that may pass. Any other error ends the watch.
+    /// Returns the text of a temporary error, after which the watch retries. A permanent error is returned as `Err`,
+    /// and ends the watch.
     pub(crate) fn passing(error: Error) -> Result<String, Self> {
         match error {
             Error::Request(RequestError::Invalid { .. }) | Error::Aborted { .. } => Err(error.into()),

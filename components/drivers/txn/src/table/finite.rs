@@ -4,7 +4,7 @@
 use serde::ser::{self, Error as _, Serialize, Serializer};
 use serde_json::{Error, Result};
 
-/// Writes nothing.
+/// A serializer that writes nothing, and fails at the first float that is not finite.
 pub struct Finite;
 
 macro_rules! leaves {
@@ -23,7 +23,8 @@ macro_rules! wrappers {
     )*};
 }
 
-/// Each compound has its trait, the call that begins it, and the calls for its parts.
+/// Implements `Serializer` for `Finite`. Each input line describes one compound type of serde: its trait, the method
+/// that begins it, and the methods that take its parts.
 macro_rules! serializer {
     ($($compound:ident $begin:ident($($argument:ty),*) $($part:ident($($name:ty)?))*;)*) => {
         impl Serializer for Finite {

@@ -11,7 +11,9 @@ use super::value::Format;
 use crate::error::Error;
 use crate::readable::TableKey;
 
-/// No part of a tuple begins with this byte. Behind the end of a string it would mean that the string goes on.
+/// No part of a tuple begins with this byte, so a prefix followed by it lies above all keys with more parts. After a
+/// string's terminating zero, this byte is the escape that continues the string, so longer strings lie above that
+/// bound.
 const ABOVE_ALL_PARTS: u8 = 0xff;
 
 /// The type of a table's keys: an integer of 16 to 128 bits, a float, `bool`, `String`, `Vec<u8>`, `()`, or a tuple of
@@ -45,8 +47,8 @@ macro_rules! whole_keys {
 whole_keys!(u16, u32, u64, u128, usize, i16, i32, i64, i128, isize, f32, f64, bool, String, Vec<u8>, ());
 whole_keys!(&str => String, &[u8] => Vec<u8>);
 
-/// The first list has the leading parts, each as the key's type and the given type. The second list has the other
-/// parts.
+/// Implements `Leading` for each prefix of a tuple, and `AsKey` for the whole tuple. The first list has the parts of
+/// the prefix, each as the key's type and the type that the caller passes. The second list has the remaining parts.
 macro_rules! tuple_keys {
     ([$($key:ident $given:ident),+] []) => {
         impl<$($key, $given: AsKey<$key>),+> AsKey<($($key,)+)> for ($($given,)+) {}
@@ -65,20 +67,22 @@ tuple_keys!([A GivenA] [B GivenB, C GivenC, D GivenD]);
 tuple_keys!([A GivenA] [B GivenB, C GivenC, D GivenD, E GivenE]);
 tuple_keys!([A GivenA] [B GivenB, C GivenC, D GivenD, E GivenE, F GivenF]);
 
-/// The tuple of a table's name and some parts. The name of a JSON table is a string of bytes. So the two formats share
-/// no key, and no value is ever read in the wrong one.
+/// Encodes the tuple of a table's name and some parts of a key. The name of a JSON table is encoded as a byte string,
+/// and that of a postcard table as a text string. So the two formats share no key, and no value is ever read in the
+/// wrong format.
 pub fn encode(table: &str, format: Format, parts: &impl TuplePack) -> Vec<u8> {
     let mut bytes = if format == Format::Json { table.as_bytes().pack_to_vec() } else { table.pack_to_vec() };
     parts.pack_into_vec(&mut bytes);
     bytes
 }
 
-/// The key of `stored`, which lies in the table's range.
+/// Decodes a stored key, which must lie in the table's range.
 pub fn decode<K: Key>(table: &'static str, stored: &Bytes) -> Result<K, Error> {
     let parts = &stored[table.pack_to_vec().len()..];
     let cause = match K::unpack_root(parts) {
         Ok(key) if key.pack_to_vec() == parts => return Ok(key),
-        // An integer with leading zeros, for example. A delete of the decoded key would hit another stored key.
+        // Refuse a non-canonical encoding, such as an integer with leading zeros. A delete of the decoded key would hit
+        // another stored key.
         Ok(key) => format!("{key:?} is stored with other bytes"),
         Err(cause) => cause.to_string(),
     };
@@ -87,7 +91,8 @@ pub fn decode<K: Key>(table: &'static str, stored: &Bytes) -> Result<K, Error> {
     Err(Error::Undecodable { table, key, reason })
 }
 
-/// The keys between two bounds. A bound with fewer parts than a key stands for all keys that begin with these parts.
+/// Returns the stored keys between two bounds. A bound with fewer parts than a key stands for all keys that begin with
+/// these parts.
 pub fn range<P: TuplePack>(table: &str, format: Format, start: Bound<&P>, end: Bound<&P>) -> KeyRange {
     let above = |bytes: Vec<u8>| [bytes, vec![ABOVE_ALL_PARTS]].concat();
     let start = match start {

@@ -1,8 +1,13 @@
 //! Tables: keys and values with types.
 //!
+//! The cluster stores and sorts plain bytes. A program that builds its keys by hand easily gets their order wrong: the
+//! text `order/10` sorts before `order/9`. A table encodes keys so that their bytes sort like their values. For
+//! example, `Table::<(String, u64), Order>::json("orders")` keeps the orders of each customer together and in numeric
+//! order, and `prefix(("ann",))` selects those of one customer.
+//!
 //! A stored key is a [tuple of FoundationDB](https://github.com/apple/foundationdb/blob/main/design/tuple.md): the
-//! table's name, and then the parts of the key. A stored value is JSON, or is in [postcard's
-//! format](https://postcard.jamesmunns.com/wire-format). None will change.
+//! table's name, and then the parts of the key. A stored value is JSON, or is in
+//! [postcard's format](https://postcard.jamesmunns.com/wire-format). None of these formats will change.
 
 mod finite;
 mod key;
@@ -29,18 +34,18 @@ use crate::scan::Readable;
 use crate::transaction::Transaction;
 use crate::typed::{Codec, IntoRange, TypedRange};
 
-/// The name of a table, with the types of its [keys](Key) and [values](Value). A table needs no creation, so this is a
-/// constant.
+/// The name of a table, with the types of its [keys](Key) and [values](Value). A table need not be created in the
+/// cluster, so declare it as a constant.
 ///
 /// Tables with different names or formats share no key. Their stored keys begin with the byte 1 or 2, so keep plain
 /// keys away from these bytes.
 ///
 /// Each method does what the method of [`Transaction`] with the same name does. A read fails with
-/// [`Error::Undecodable`] if the stored bytes are not of the table's types. A value that could not be read again ends
-/// the transaction.
+/// [`Error::Undecodable`] if the stored bytes are not of the table's types. A put of a value that could not be decoded
+/// again ends the transaction.
 ///
-/// To scan or watch a table, give it, its [`prefix`](Self::prefix) or its [`range`](Self::range) to
-/// [`Transaction::range`] or to the database.
+/// To scan or watch a table, pass it, its [`prefix`](Self::prefix) or its [`range`](Self::range) to
+/// [`Transaction::range`], or to the database's `range` or `watch`.
 pub struct Table<K, V> {
     name: &'static str,
     format: Format,
@@ -48,17 +53,19 @@ pub struct Table<K, V> {
 }
 
 impl<K: Key, V: Value> Table<K, V> {
-    /// The table with this name whose values are JSON. Their structs can [grow](Value), and any tool can read them.
+    /// Returns the table with this name whose values are JSON. Their structs can [get new fields](Value), and any tool
+    /// can read them.
     pub const fn json(name: &'static str) -> Self {
         Self { name, format: Format::Json, types: PhantomData }
     }
 
-    /// The table with this name whose values are in postcard's format. They are smaller, but their types cannot change.
+    /// Returns the table with this name whose values are in postcard's format. They are smaller than JSON, but their
+    /// types cannot change.
     pub const fn new(name: &'static str) -> Self {
         Self { name, format: Format::Postcard, types: PhantomData }
     }
 
-    /// The stored form of a key, for calls that take bytes, such as a split.
+    /// Returns the stored form of a key, for calls that take bytes, such as the split of a region.
     pub fn key(&self, key: impl AsKey<K>) -> Bytes {
         key::encode(self.name, self.format, &key).into()
     }
@@ -74,12 +81,12 @@ impl<K: Key, V: Value> Table<K, V> {
         self.between(range.start_bound(), range.end_bound())
     }
 
-    /// The value of a key.
+    /// Returns the value of a key.
     pub fn get(&self, from: &impl Readable, key: impl AsKey<K>) -> TxnOperation<'static, Option<V>> {
         self.read(from.reader(), self.key(key), |txn, key| txn.get(key))
     }
 
-    /// The values of keys at one moment, in the order of the keys.
+    /// Returns the values of several keys from one snapshot, in the order in which the keys are given.
     pub fn get_many(
         &self,
         from: &impl Readable,
@@ -105,7 +112,7 @@ impl<K: Key, V: Value> Table<K, V> {
         }
     }
 
-    /// Sets the value of a key that has none. Otherwise the commit fails with [`Error::AlreadyExists`].
+    /// Sets the value of a key that has none. If the key has a value, the commit fails with [`Error::AlreadyExists`].
     pub fn insert(&self, txn: &Transaction, key: impl AsKey<K>, value: impl AsValue<V>) {
         if let Ok(value) = self.encode(txn, &value) {
             txn.insert(self.key(key), value);
@@ -117,7 +124,8 @@ impl<K: Key, V: Value> Table<K, V> {
         txn.delete(self.key(key));
     }
 
-    /// Adds to an integer, without a conflict with other adders. A sum that does not fit `V` ends the transaction.
+    /// Adds to an integer, without a conflict with other transactions that add to it. A sum that does not fit `V` ends
+    /// the transaction.
     pub fn add(&self, txn: &Transaction, key: impl AsKey<K>, delta: i64)
     where
         V: Into<i128> + TryFrom<i128>,
@@ -127,7 +135,7 @@ impl<K: Key, V: Value> Table<K, V> {
         txn.add_with(key.clone(), Box::new(move |old| table.sum(&key, old, delta)));
     }
 
-    /// Sets the value of a key until a lease ends.
+    /// Sets the value of a key, and has the key deleted when a lease ends.
     pub fn put_leased<'a>(
         &self,
         txn: &'a Transaction,
@@ -138,7 +146,7 @@ impl<K: Key, V: Value> Table<K, V> {
         self.encode(txn, &value).map_or_else(failed, |value| txn.put_leased(self.key(key), value, lease))
     }
 
-    /// Sets the value of a key for a time.
+    /// Sets the value of a key, and has the key deleted after `ttl`.
     pub fn put_for<'a>(
         &self,
         txn: &'a Transaction,
@@ -149,7 +157,7 @@ impl<K: Key, V: Value> Table<K, V> {
         self.encode(txn, &value).map_or_else(failed, |value| txn.put_for(self.key(key), value, ttl))
     }
 
-    /// Takes a key from its lease. The key keeps its value.
+    /// Detaches a key from its lease. The key keeps its value.
     pub fn unlease<'a>(&self, txn: &'a Transaction, key: impl AsKey<K>) -> TxnOperation<'a, ()> {
         txn.unlease(self.key(key))
     }
@@ -224,7 +232,8 @@ impl<K: Key, V: Value> Table<K, V> {
     }
 }
 
-/// For tools: the keys of the JSON table with this name, and those of the other one.
+/// Returns the key ranges of the JSON table and of the postcard table with this name. Tools use this, because they do
+/// not know a table's format.
 #[doc(hidden)]
 pub fn ranges(name: &str) -> [types::KeyRange; 2] {
     [Format::Json, Format::Postcard].map(|format| key::range::<()>(name, format, Bound::Unbounded, Bound::Unbounded))

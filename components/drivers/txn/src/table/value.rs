@@ -16,11 +16,10 @@ use crate::error::Error;
 /// `#[serde(default)]`. A program that does not know a field drops it when it writes the row. JSON has no NaN and no
 /// infinity, so such a put ends its transaction. `Some(())` and `Some(None)` come back as `None`.
 ///
-/// [Postcard's format](super::Table::new) has no names of fields.
-/// So keep the fields of a stored struct, and their order. To change a type later,
-/// store an enum, and add variants at its end. serde's `flatten`, `untagged`, `tag` and `skip_serializing_if` do not
-/// work: a value that could not be read again ends its transaction. Nor has the format types, so a `u64` that is read
-/// as an `i64` becomes another number.
+/// [Postcard's format](super::Table::new) does not store the names of fields. So keep the fields of a stored struct,
+/// and their order. To change a type later, store an enum, and add variants at its end. serde's `flatten`, `untagged`,
+/// `tag` and `skip_serializing_if` do not work: the put of a value that could not be decoded again ends its
+/// transaction. The format does not store types either, so a `u64` that is read as an `i64` becomes another number.
 pub trait Value: Serialize + DeserializeOwned + Send + 'static {}
 
 impl<V: Serialize + DeserializeOwned + Send + 'static> Value for V {}
@@ -70,7 +69,7 @@ impl Format {
     }
 }
 
-/// Refuses a value that no read could give back.
+/// Encodes a value, and decodes it once as a check. So a value that no read could return is refused.
 pub fn encode<V: Value>(table: &str, format: Format, value: &impl AsValue<V>) -> Result<Vec<u8>, Error> {
     let refusal =
         |fault, cause| Error::invalid(format!("a value of table {table:?} {fault}: {cause}; {}", format.advice()));

@@ -1,4 +1,4 @@
-//! Atomic additions (T33).
+//! Tests of atomic adds to counters, which lock their keys only during the commit (T33).
 
 use std::cell::Cell;
 

@@ -1,4 +1,4 @@
-//! A program's writes spare the records of servers (T39).
+//! Tests that a program cannot write or delete the keys in which servers keep their own records (T39).
 
 use types::{ErrorKind, KeyRange};
 

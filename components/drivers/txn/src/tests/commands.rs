@@ -1,4 +1,5 @@
-//! Commands and their groups (N1 to N5), and renewals that are not written (X12).
+//! Tests of *commands*, which are calls of stored procedures at a region's leader, and of their group commit (N1 to
+//! N5). Also tests the keep-alives of leases that need no write (X12).
 
 use std::sync::atomic::Ordering;
 
@@ -22,12 +23,12 @@ fn run_append<'a>(_: &'a Leases, txn: &'a Transaction, key: Bytes) -> Answering<
     })
 }
 
-/// The footprint lacks the key, so the group's look must find it.
+/// Calls `APPEND`. The call does not declare the key that it writes, so the leader must find it by a first, trial run.
 pub async fn append(leases: &Leases, key: &'static str) -> Result<Option<Done>, Error> {
     leases.submit(APPEND, key.into(), &Footprint { keys: Vec::new(), ranges: vec![KeyRange::prefix("k")] }).await
 }
 
-/// The tenure has had its sync, and `k` has one letter.
+/// Returns a world in which `k` has one letter. The leader has already fetched its first timestamp from the TSO.
 fn warm_world() -> (World, Leases) {
     let (mut world, leases) = world();
     world.run(append(&leases, "k")).unwrap().unwrap();
@@ -158,7 +159,7 @@ fn an_old_store_gets_transactions_and_one_command_in_ten_seconds() {
     }
 }
 
-/// N6
+/// A serializable commit within one region is sent as one command, which also validates its reads (N6).
 #[test]
 fn a_commit_with_a_read_of_another_key_takes_one_call_and_allows_no_write_skew() {
     for fate in [Fate::Serve, Fate::LoseAnswer, Fate::Delay] {
@@ -178,7 +179,7 @@ fn a_commit_with_a_read_of_another_key_takes_one_call_and_allows_no_write_skew()
     }
 }
 
-/// F4
+/// A delayed grant must not bring back a lease that was revoked meanwhile (F4).
 #[test]
 fn a_late_grant_does_not_follow_the_revoke_of_its_id() {
     let (mut world, leases) = world();

@@ -1,4 +1,4 @@
-//! The protocols (T22), lost answers (T23) and validation (T24).
+//! Tests of the commit protocols (T22), of commits whose answers are lost (T23), and of the validation of reads (T24).
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ fn is_prewrite(request: &Request) -> bool {
     matches!(request, Request::Prewrite(_))
 }
 
-/// The request that commits a transaction in this protocol.
+/// Returns whether `request` is the one that commits a transaction in this protocol.
 fn decides(protocol: Protocol, request: &Request) -> bool {
     if protocol == Protocol::TwoPhase { matches!(request, Request::Commit(_)) } else { is_prewrite(request) }
 }
@@ -138,7 +138,8 @@ fn below_the_safe_point_a_missing_record_proves_nothing() {
             if !decides(protocol, request) {
                 return Fate::Serve;
             }
-            // As after a recovery of the coordinator, the GC safe point is unknown.
+            // Raise only the txn safe point. After a recovery, the coordinator likewise does not know the GC safe
+            // point.
             shared.safe_points.lock().txn = start_ts;
             Fate::Delay
         });
@@ -223,7 +224,8 @@ fn unique_commits_share_no_timestamp_after_one_read_of_two_regions() {
         txn.put(key, "1");
         txn
     });
-    // A read that is ahead of both commits would give both the timestamp behind it.
+    // After a read with a later timestamp, the store would compute the same timestamp for both commits: the read's plus
+    // one.
     let client = world.client.clone();
     let ahead = world.run(client.timestamp()).unwrap().plus(SECOND / 10);
     world.run(client.snapshot(ahead).batch_get(["a", "z"])).unwrap();

@@ -1,4 +1,5 @@
-//! A lack of rights (J12), and records that no client of ours would write (J14).
+//! Tests of how the client behaves when it lacks permissions (J12), and when it finds malformed records that none of
+//! our clients would write (J14).
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! The history of the etcd port's keys, and its bound (E15).
+//! Tests that GC keeps the old revisions of the etcd gateway's keys, and that the size of this history is bounded
+//! (E15).
 
 use bytes::Bytes;
 use types::{ClusterId, KeyRange, Timestamp};
@@ -10,7 +11,7 @@ use crate::{Error, GcConfig};
 const KEPT: &str = "etcd/k/a";
 const VALUE_BYTES: usize = 1000;
 
-/// Its bound is 100 values.
+/// Returns a world whose limit for the history is the size of 100 values.
 fn world() -> World {
     let config = GcConfig { life_time: SECOND, walks: true, history_bytes: 100 * VALUE_BYTES as u64 };
     let mut world = World::with(&["etcd/k/m"], config);
@@ -63,7 +64,7 @@ fn only_the_keys_of_the_port_keep_their_versions_until_the_history_point() {
     assert_eq!(world.mvcc.metrics().swept_keys.get(), 4, "the region is due without a write");
 }
 
-/// Each region alone stays below the bound.
+/// The limit applies to the store's total: each region alone stays below it here.
 #[test]
 fn above_the_bound_of_a_store_the_older_half_goes() {
     let mut world = world();
@@ -79,7 +80,7 @@ fn above_the_bound_of_a_store_the_older_half_goes() {
     }
     let readable = moments.iter().filter(|at| get(&mut world, KEPT, **at).is_ok()).count();
     assert!((25..35).contains(&readable), "{readable}");
-    // Each version has a record and a long value.
+    // Each version is two stored keys: its commit record and its long value.
     assert!(world.mvcc.metrics().swept_keys.get() as usize >= 4 * (moments.len() - readable - 1));
 }
 

@@ -1,4 +1,4 @@
-//! Locks of live and dead transactions (T14, T16).
+//! Tests of how requests wait for the locks of live transactions, and resolve those of dead ones (T14, T16).
 
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ use types::{KeyRange, Timestamp};
 use super::world::{Fate, SECOND, World, text};
 use crate::{Error, Protocol, Transaction};
 
-/// A client prewrites some of the keys `a` and `b`, says for each whether its lock is async, and dies. `a` is the
-/// primary key.
+/// Simulates a client that prewrites some of the keys `a` and `b`, and then dies. `locks` has the keys, and says for
+/// each whether its lock is async. `a` is the primary key. Returns the start timestamp.
 pub fn die(world: &mut World, locks: &[(&'static str, bool)]) -> Timestamp {
     let start_ts = world.begin(Protocol::Async).start_ts().unwrap();
     for &(key, use_async_commit) in locks {
@@ -94,7 +94,7 @@ fn a_pessimistic_lock_lasts_as_long_as_its_transaction() {
     let (result, locks) = world.run(join(waiter.get_for_update("b"), look));
     assert_eq!(result, Err(Error::Locked { key: "b".into(), holder: holder.start_ts().unwrap() }));
     assert_eq!(locks.unwrap().into_iter().map(|held| held.waiters).collect::<Vec<_>>(), [vec![], vec![waiter_ts]]);
-    // A prewrite that waited here could close a cycle that the graph does not see.
+    // If the prewrite waited here, it could form a cycle that the deadlock detector does not see.
     writer.put("b", "1");
     assert_eq!(world.run(writer.commit()), Err(Error::Conflict { key: "b".into() }));
     drop(holder);
@@ -137,7 +137,7 @@ fn one_transaction_of_a_deadlock_fails_at_once() {
 
 #[test]
 fn transact_runs_again_until_no_update_is_lost() {
-    /// An application's own error hides the conflict.
+    /// An application's own error type, which hides that the cause was a conflict.
     #[derive(Debug)]
     struct Wrapped;
     impl From<Error> for Wrapped {
@@ -163,7 +163,8 @@ fn numbered(number: usize) -> Bytes {
     format!("k{number:04}").into()
 }
 
-/// Each run of `each` keys has the expired locks of one client that died before its commit. `a` and `z` have values.
+/// Returns a world with `keys` expired locks. Each `each` consecutive locks belong to one client that died before its
+/// commit. `a` and `z` have values.
 fn abandoned(keys: usize, each: usize) -> World {
     let mut world = World::new(&[]);
     world.put(&["a", "z"], "1");

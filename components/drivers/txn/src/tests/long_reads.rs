@@ -1,4 +1,5 @@
-//! The timestamp of a backup (K9, K10).
+//! Tests that the timestamp of a backup is protected from GC by a *barrier* (a service GC safe point), and that a
+//! backup notices range deletes (K9, K10).
 
 use types::{KeyRange, Timestamp};
 
@@ -55,7 +56,8 @@ fn only_a_later_range_delete_that_removes_keys_of_the_range_is_noticed() {
     world.run(client.destroy_range(KeyRange::new("d", "e"))).unwrap();
     world.run(read.check_range_deletes(KeyRange::all())).unwrap();
 
-    // The delete is the first request of a new tenure.
+    // The split begins a new tenure (a new leadership of the range), so the delete is the first request that this
+    // tenure sees.
     world.shared.split("w");
     world.run(client.destroy_range(KeyRange::new("x", "y"))).unwrap();
     world.run(read.check_range_deletes(KeyRange::new("", "x"))).unwrap();
@@ -81,7 +83,7 @@ fn an_interrupted_read_keeps_its_timestamp_for_as_long_as_it_has_lasted() {
         assert_eq!(resumed.as_ref().map(LongRead::timestamp), may_go_on.then_some(at));
         world.pass(10 * SECOND);
         assert_eq!(safe_point(&world) <= at, may_go_on);
-        // The barrier of the first run goes too.
+        // Ending the resumed read also removes the barrier that the first run has set.
         resumed.into_iter().for_each(|read| world.run(read.end()));
         world.pass(2 * SECOND);
         assert!(safe_point(&world) > at);

@@ -1,5 +1,5 @@
-//! Pessimistic locks that are lost with their leader. Each such transaction commits as if it had held them, or gets a
-//! conflict.
+//! Tests of in-memory pessimistic locks that are lost with their leader. Each affected transaction either commits as if
+//! it had kept its locks, or gets a conflict.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,8 +9,8 @@ use mvcc::Request;
 use super::world::{Fate, SECOND, World};
 use crate::{Error, Isolation, Protocol, Transaction, TxnOptions};
 
-/// A transaction has locked its primary key `a`, and then `b`. It has lost the lock of one key, and that of the other
-/// one too if both share a region.
+/// Returns a transaction that has locked its primary key `a`, and then `b`. It has lost the lock of the key `lost`, and
+/// also that of the other key if both share a region.
 fn after_a_loss(borders: &[&str], options: TxnOptions, lost: &str) -> (World, Transaction) {
     let mut world = World::new(borders);
     let client = world.client.clone();

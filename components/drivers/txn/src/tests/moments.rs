@@ -1,4 +1,5 @@
-//! A serializable transaction sees one moment, also when a lock reads a newer value (T24).
+//! Tests that all reads of a serializable transaction fit one snapshot, also when a pessimistic lock reads a value that
+//! is newer than the transaction's start (T24).
 
 use bytes::Bytes;
 use futures::FutureExt;
@@ -13,7 +14,7 @@ use crate::{Error, Isolation, Protocol, Transaction, TxnOptions};
 const OLD: Result<Option<Bytes>, Error> = Ok(Some(Bytes::from_static(b"old")));
 const NEW: Result<Option<Bytes>, Error> = Ok(Some(Bytes::from_static(b"new")));
 
-/// A transaction that has begun while `a`, `b` and `c` are old.
+/// Returns a transaction that has begun while `a`, `b` and `c` still have their old values.
 fn begun() -> (World, Transaction) {
     let mut world = World::new(&["b"]);
     world.put(&["a", "b", "c"], "old");

@@ -1,4 +1,5 @@
-//! A caller may drop a future at any point, or stop polling it. Neither stops other callers for long (T38).
+//! A caller may drop a future at any point, or stop polling it. These tests check that neither blocks other callers for
+//! long (T38).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +23,8 @@ pub fn database(world: &World) -> Database {
     Database::new(Some(Arc::new(parts)), Arc::new(()))
 }
 
-/// Stops the first future after each number of polls. The second one must then end within the bound.
+/// Stops the first of two futures after one poll, in the next case after two polls, and so on. In each case, the second
+/// future must end within `bound`.
 fn stop_everywhere(bound: Duration, calls: impl for<'a> Fn(&mut World, &'a Database) -> [LocalBoxFuture<'a, ()>; 2]) {
     for polls in (1..60).chain((60..120).step_by(7)) {
         for is_dropped in [false, true] {
@@ -71,7 +73,7 @@ fn a_parked_crowd_stops_no_later_writer() {
 fn a_parked_take_holds_neither_the_lookout_nor_a_job() {
     stop_everywhere(6 * SECOND, |_, db| {
         let queue = db.consumer("a".."b").unwrap();
-        // The closure keeps the job, so that the second worker always has one.
+        // The closure fails, so the job stays in the queue, and the second worker always finds one.
         let take = || queue.take(async |_, _, _| Err::<(), _>(Error::aborted("not now"))).map(|it| _ = it.unwrap_err());
         let (first, second) = (take(), take());
         let submit = db.sleep(MOMENT / 20).then(|_| db.put("a1", ""));
@@ -103,7 +105,7 @@ fn a_parked_revoke_holds_no_range_lock() {
     stop_everywhere(SECOND, |world, db| {
         let lease = world.run(db.lease(60 * SECOND)).unwrap();
         world.run(db.transact(async |txn| txn.put_leased("a", "", &lease).await)).unwrap();
-        // Its first run loses, so the second one locks the range.
+        // The first attempt of the transaction gets a conflict, so its second attempt takes a range lock.
         let holder = world.begin(Protocol::OnePhase);
         world.run(holder.get_for_update("a")).unwrap();
         holder.put("a", "");

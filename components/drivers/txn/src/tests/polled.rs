@@ -1,5 +1,6 @@
-//! Three stores or more that answer `News` and `Poll` from the world's regions, with covers that a test chooses.
-//! `mvcc` tests the real ones.
+//! Fake stores, three or more, that answer the `News` and `Poll` requests of watches from the test world's regions. A
+//! test chooses each store's *cover*: the ranges that it answers for as their leader. `mvcc` tests the real
+//! implementation.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,21 +16,21 @@ use proto::txn::{ChangesRequest, NewsRequest, NewsResponse, PollRequest, PollRes
 use super::world::{World, WorldState};
 use crate::Client;
 
-/// For watches of all keys.
+/// The fake stores. They support only watches of the whole key space.
 #[derive(Clone)]
 pub struct PolledStores(pub Arc<Mutex<Script>>);
 
 #[derive(Clone, Default)]
 pub struct Script {
-    /// The store whose cover has the region that starts at a key; 0 for none.
+    /// Maps the start key of a region to the store whose cover includes it. The id 0 means no store.
     leaders: BTreeMap<&'static str, u64>,
     pub silent: Option<u64>,
-    /// Whether the journal of store 1 is too short.
+    /// Whether store 1 answers that its list of recent commits does not reach back to the watch's position.
     pub is_behind: bool,
-    /// The stores answer as those of release 0.3 do.
+    /// Whether the stores answer as those of release 0.3 do.
     pub is_released: bool,
     pub late: Option<Position>,
-    /// Each answer to a poll comes so late.
+    /// The delay of each answer to a poll.
     pub delay: Duration,
 
     /// The number of writes that the stores have heard of, and a timestamp at or above them.

@@ -1,4 +1,5 @@
-//! Advisory range locks (A1 to A4).
+//! Tests of advisory range locks, with which a transaction keeps other writers away so that it does not starve (A1 to
+//! A4).
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -23,7 +24,8 @@ fn is_refused(world: &mut World, key: &str) -> bool {
     world.write(|txn| txn.put(key, "1")).is_err_and(|error| error.is_conflict())
 }
 
-/// Counts the keys below `k`, slowly, and puts that number. Gives the number of runs.
+/// Runs a slow transaction that counts the keys with the prefix `k`, and puts that number. Returns how many attempts it
+/// took.
 async fn count(client: &Client, key: &str, range_locks: bool, time: Duration) -> Result<usize, Error> {
     let runs = &AtomicUsize::new(0);
     let body = |txn: Transaction| async move {

@@ -1,4 +1,4 @@
-//! Reads over buffered writes, across regions and pages.
+//! Tests that a transaction's reads see its own buffered writes, also across regions and across the pages of a scan.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Scans that stream (T32).
+//! Tests of scans that read page by page, and return one pair at a time (T32).
 
 use std::collections::BTreeMap;
 

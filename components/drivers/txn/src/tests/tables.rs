@@ -1,4 +1,4 @@
-//! Tables: their bytes, their order, their ranges and their errors.
+//! Tests of typed tables: their stored bytes, the order of their keys, their ranges and their errors.
 
 use std::collections::BTreeSet;
 use std::ops::{Bound, RangeBounds};

@@ -1,4 +1,5 @@
-//! Shared questions (T17) and the gate (T11).
+//! Tests of how callers share their requests to the TSO (T17), and of the *gate*, which delays requests and answers
+//! whose timestamps the TSO has not reached yet (T11).
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -64,7 +65,8 @@ fn given_timestamps_cost_the_gate_few_questions() {
         asked += usize::from(!gate.admits(&read));
         assert_eq!(world.run(gate.admit(&read, client.host().now() + SECOND / 100)), Ok(()));
     }
-    // This oracle's clock moves in steps, so the estimate may be behind until a question has come just after a step.
+    // This TSO's clock moves in steps. So the gate's estimate may lag, and cause requests, until one request has come
+    // just after a step.
     assert!(asked < 35, "{asked}");
     assert!(!gate.admits(&read_at(now(&mut world).plus(Duration::from_millis(70)))));
 }
@@ -97,7 +99,7 @@ fn a_stale_read_gets_no_slack() {
     assert!(world.run(client.timestamp()).unwrap() > soon);
 }
 
-/// A world in which the tenure has had its sync, and the store's tasks rest.
+/// Returns a world in which the leader has already fetched its first timestamp, and the store's tasks are idle.
 fn quiet_world() -> World {
     let mut world = World::new(&[]);
     world.put(&["z"], "0");
@@ -110,8 +112,8 @@ fn now(world: &mut World) -> Timestamp {
     world.run(client.timestamp()).unwrap()
 }
 
-/// Serves a request as a server does, after an estimate that is ahead has let it pass. `write` is the time that the
-/// region takes.
+/// Serves a request as a server does when the gate has admitted it by an estimate that is ahead of the TSO. `write` is
+/// the time that the region takes.
 fn enter(world: &World, request: impl Into<Request>, write: Duration) -> Reply<Answer> {
     let request = request.into();
     let host = world.client.host().clone();
@@ -148,7 +150,7 @@ fn one_phase(key: &str, start_ts: Timestamp) -> PrewriteRequest {
 
 #[test]
 fn no_timestamp_from_the_future_hides_an_answered_commit() {
-    /// Uses a timestamp from the future, and gives the prewrite that follows.
+    /// One way to give a store a timestamp from the future. The function returns the prewrite to send afterwards.
     type Way = fn(&mut World, PrewriteRequest, u64) -> PrewriteRequest;
     let ways: [Way; 6] = [
         |world, prewrite, version| {
@@ -257,7 +259,7 @@ fn a_commit_that_the_oracle_does_not_reach_in_time_has_an_unknown_outcome() {
     assert!(matches!(world.run(answer), Err(RequestError::Undetermined { .. })));
 }
 
-/// E2
+/// Only timestamps with a small logical part map to distinct etcd revisions (E2).
 #[test]
 fn timestamps_that_would_share_a_revision_are_refused() {
     let fits = |logical, count| crate::oracle::fits(Timestamp::from_parts(1, logical), count);

@@ -1,4 +1,4 @@
-//! Round trips that a distant client must not wait for (N7).
+//! Tests that a client far from the TSO or the leaders waits for no needless round trip (N7).
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -25,7 +25,7 @@ fn distant(delay: Duration) -> World {
     world
 }
 
-/// A caller comes each millisecond. Gives the longest wait.
+/// Starts one caller each millisecond, and returns the longest time that a caller has waited.
 fn stream_of_callers(world: &mut World, callers: u32) -> Duration {
     let client = &world.shared.client();
     let call = async |number: u32| {

@@ -1,4 +1,9 @@
-//! Watches: the order of changes, marks, cursors, locks in the way, and the end of the history.
+//! Tests of watches: the order of changes, resolved timestamps (*marks*), cursors, blocking locks, and GC of the
+//! history.
+//!
+//! A *round* is the set of requests that moves a watch to its next mark. A store answers a poll for its *cover*, the
+//! ranges under its leader leases; the rest is read from the regions with `Changes`. A watch catches up either by a
+//! *window*, which is a scan in key order, or by a *plan*, which lists the versions before their values are read.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,14 +23,14 @@ use crate::watch::{
 };
 
 const CLUSTER: ClusterId = ClusterId(7);
-/// Each batch has one change, and each round two.
+/// Limits with which each batch has one change, and each round two.
 const TINY: Limits = Limits { batch_bytes: 1, catch_up_bytes: 300 };
 
 fn options() -> WatchOptions {
     WatchOptions::default()
 }
 
-/// `a=1 b`, where `b` is a delete.
+/// Formats changes like `a=1 b`, where `b` is a delete.
 fn text(changes: &[Change]) -> String {
     let show = |Change { key, value, .. }: &Change| match value {
         Some(value) => format!("{}={}", key.escape_ascii(), value.escape_ascii()),
@@ -53,7 +58,7 @@ impl World {
         self.run(watch.next()).unwrap().unwrap()
     }
 
-    /// The batches up to a mark at or after this moment.
+    /// Reads batches until the resolved ts has reached the present, and returns them.
     fn batches(&mut self, watch: &mut ByteWatch) -> Vec<Batch> {
         let now = self.present();
         watch.handle().want(now);
@@ -138,7 +143,7 @@ fn changes_come_in_the_order_of_commits_with_their_previous_values() {
     assert_eq!((changes[1].start, changes[1].commit), (changes[2].start, changes[2].commit));
 }
 
-/// Puts and deletes under faults. Returns them in the order of commits.
+/// Makes random puts and deletes while faults are injected. Returns them in the order of their commits.
 fn write_at_random(world: &mut World, rng: &mut Rng, count: usize) -> Vec<(Timestamp, Bytes, Option<Bytes>)> {
     let mut written = Vec::new();
     for _ in 0..count {
@@ -250,7 +255,7 @@ fn a_window_reads_its_range_once_and_has_one_mark() {
     }
 }
 
-/// W15: `a` is given out already when the window meets the lock.
+/// `a` is already delivered when the window meets the lock, so the window cannot end earlier, and must wait (W15).
 #[test]
 fn a_window_waits_at_a_lock() {
     let mut world = World::new(&["m"]);
@@ -302,7 +307,7 @@ fn a_long_transaction_is_pushed_and_a_pessimistic_lock_holds_nothing() {
     assert_eq!(text(&world.changes(&mut watch)), "a=v z=v");
 }
 
-/// W7: with the present as the timestamp of a push, each watch would move the primary again.
+/// If a push used the present timestamp, each watch would raise the primary lock's `min_commit_ts` again (W7).
 #[test]
 fn many_watches_move_a_primary_once() {
     let mut world = World::new(&[]);
@@ -335,7 +340,7 @@ fn a_lock_that_cannot_be_pushed_is_named_until_it_expires() {
     assert!(world.count(|request| matches!(request, Request::CheckTxnStatus(_))) <= 14);
 }
 
-/// J10: each refusal is a line in the audit.
+/// Each refused status check adds a line to the audit log, so the watch must not repeat it often (J10).
 #[test]
 fn a_watch_asks_about_no_lock_for_a_minute_after_a_denial() {
     let mut world = World::new(&[]);
@@ -352,7 +357,7 @@ fn a_watch_asks_about_no_lock_for_a_minute_after_a_denial() {
     assert_eq!(text(&world.changes(&mut watch)), "b=1");
 }
 
-/// J10.
+/// A store pushes transactions on behalf of users who lack the permission to do it themselves (J10).
 #[test]
 fn a_store_pushes_a_transaction_once_for_all_polls() {
     let mut world = World::new(&[]);
@@ -383,7 +388,8 @@ fn an_unavailable_region_stops_the_watch_and_is_named() {
     for beat in 0..30 {
         let batch = world.batch(&mut watch);
         assert!(batch.changes.is_empty() && batch.resolved.is_none());
-        // The other region has answered within the first beat.
+        // Skip the first of the empty batches that come each second: the other region has still answered in that
+        // second, so no stall is reported yet.
         assert!(beat == 0 || matches!(batch.stall, Some(Stall::Unavailable { key, .. }) if key == "m"));
     }
     world.rule(|_| Fate::Serve);
@@ -402,7 +408,7 @@ fn a_store_of_the_last_release_stops_a_watch_until_its_timeout() {
     assert_eq!(text(&world.changes(&mut watches[1])), "a=1");
 }
 
-/// W14: a sweep may remove the deletes at the safe point, so only a cursor behind all of them is valid.
+/// GC may remove the deletes exactly at the safe point, so a cursor is valid only if it lies after all of them (W14).
 #[test]
 fn the_history_ends_exactly_at_the_safe_point() {
     let mut world = World::new(&[]);
@@ -485,7 +491,7 @@ fn marks_come_each_second_and_on_demand() {
     let marks: Vec<Timestamp> = (0..4).map(|_| world.batch(&mut watch).resolved.unwrap()).collect();
     assert!(marks.windows(2).all(|pair| (SECOND / 4..SECOND).contains(&pair[1].since(pair[0]))), "{marks:?}");
 
-    // The reader waits already when the wish comes.
+    // The watch is already waiting when the resolved ts is requested.
     assert!(watch.next().now_or_never().is_none());
     let handle = watch.handle();
     let wanted = world.present();
@@ -549,8 +555,8 @@ fn pages_end_inside_many_locks_and_many_keys() {
     assert!(keys.eq((0..9000_u32).map(|key| types::range::copied(key.to_be_bytes()))));
 }
 
-/// The time until a watch has given out a put, which begins while the reader waits. No wish for a mark hurries the
-/// reader.
+/// Puts a key while the watch is waiting, and returns the time until the watch delivers the put. Nobody requests a
+/// resolved ts, which would make the watch read sooner.
 fn time_to_event(world: &mut World, watch: &mut ByteWatch, key: &'static str) -> Duration {
     let host = world.client.host().clone();
     let txn = world.begin(Protocol::OnePhase);
@@ -572,7 +578,7 @@ fn scans(world: &World) -> usize {
     world.count(|request| matches!(request, Request::Changes(_)))
 }
 
-/// W12. A message takes a millisecond here.
+/// A new version reaches the consumer through requests to stores alone (W12). A message takes a millisecond here.
 #[test]
 fn an_event_waits_for_no_timer_and_asks_no_region() {
     let mut world = World::new(&["m"]);
@@ -591,7 +597,7 @@ fn an_event_waits_for_no_timer_and_asks_no_region() {
     assert!(world.shared.sent.lock().len() <= 2 * (11 + 15), "{}", world.shared.sent.lock().len());
 }
 
-/// W23, for a consumer that wants a mark after each batch.
+/// The consumer requests a new resolved ts after each batch, so only the rate limit slows the rounds down (W23).
 #[test]
 fn only_rounds_of_more_than_three_stores_are_paced() {
     const BORDERS: [&str; 10] = ["", "b", "c", "d", "e", "f", "g", "h", "i", "j"];
@@ -607,7 +613,7 @@ fn only_rounds_of_more_than_three_stores_are_paced() {
     }
 }
 
-/// W23.
+/// The timeout of polls adapts to the stores' latency (W23).
 #[test]
 fn a_round_learns_to_wait_for_distant_stores() {
     for second_leader in [1, 2] {
@@ -637,7 +643,8 @@ fn an_event_of_a_sole_leader_is_one_call() {
         assert!(world.count(is_call) - before <= 12, "{}", world.count(is_call) - before);
     }
 
-    // Each wish ends a wait. The store must not be left with a poll for each of them.
+    // Each request for a resolved ts makes the watch abandon its waiting poll. The store must not be left with one such
+    // poll for each request.
     let is_waiting = |request: &Request| matches!(request, Request::Poll(poll) if poll.wait_ms > 0);
     let before = world.count(is_waiting);
     for _ in 0..20 {
@@ -648,8 +655,8 @@ fn an_event_of_a_sole_leader_is_one_call() {
     assert!((1..=3).contains(&(world.count(is_waiting) - before)), "{}", world.count(is_waiting) - before);
 }
 
-/// W12: `Changes` fills what no cover has, also while a store is silent. Without read leases there is no cover, but
-/// there is news.
+/// `Changes` reads the keys that no cover includes, also while a store is silent (W12). Without leader leases no store
+/// has a cover, but the stores still report new versions.
 #[test]
 fn gaps_between_the_covers_are_filled() {
     let mut world = World::new(&["m"]);
@@ -664,7 +671,8 @@ fn gaps_between_the_covers_are_filled() {
     assert!(time_to_event(&mut world, &mut watch, "z") < Duration::from_millis(15));
 }
 
-/// W12: the route of the region still leads to the dead store.
+/// The cached route of the region still leads to the dead store, so only the poll of the new leader can end the round
+/// (W12).
 #[test]
 fn a_new_cover_ends_the_wait_for_a_region() {
     let mut world = World::new(&[]);
@@ -708,7 +716,7 @@ fn one_reader_at_a_time_borrows_memory_for_its_catch_up() {
     assert_eq!(rounds(&mut world, &mut third, 12), 2);
 }
 
-/// W18
+/// A memory permit allows a large plan, and so fewer scans of the range (W18).
 #[test]
 fn a_reader_waits_for_a_loan_when_its_small_plan_was_slow() {
     let mut world = World::new(&[]);
@@ -730,7 +738,7 @@ fn a_reader_waits_for_a_loan_when_its_small_plan_was_slow() {
     assert!(world.present().since(freed) < 2 * SECOND);
 }
 
-/// W15
+/// One plan lists the versions for many rounds (W15).
 #[test]
 fn a_backlog_of_many_rounds_takes_one_scan_of_its_keys() {
     let mut world = World::new(&["5"]);
@@ -770,7 +778,7 @@ fn a_backlog_reads_each_value_once() {
     }
 }
 
-/// W14
+/// The consumer takes longer for one round than GC keeps old versions (W14).
 #[test]
 fn a_steady_consumer_keeps_its_history_through_a_long_round() {
     let mut world = World::with(&[], crate::GcConfig { life_time: 8 * SECOND, walks: true, ..Default::default() });
@@ -784,7 +792,7 @@ fn a_steady_consumer_keeps_its_history_through_a_long_round() {
     assert_eq!(text(&world.changes(&mut watch)), "b=v");
 }
 
-/// T14
+/// Transactions are told apart by their primary keys, and not only by their start timestamps (T14).
 #[test]
 fn a_transaction_is_whole_beside_another_one_with_its_start_timestamp() {
     for (other_ttl, is_watched) in [(SECOND / 1000, true), (60 * SECOND, true), (60 * SECOND, false)] {
@@ -802,7 +810,7 @@ fn a_transaction_is_whole_beside_another_one_with_its_start_timestamp() {
     }
 }
 
-/// W12
+/// The cover of a store of release 0.3 can outlast its leader leases (W12).
 #[test]
 fn the_cover_of_a_released_store_is_not_believed() {
     let mut world = World::new(&[]);

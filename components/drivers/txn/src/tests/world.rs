@@ -1,5 +1,5 @@
-//! A cluster on one thread: real regions of the layer without raft, an oracle, and a clock that moves when all tasks
-//! wait.
+//! The test cluster, called the *world*. It runs on one thread, and has real `mvcc` regions without raft, a fake TSO,
+//! and a clock that advances when all tasks wait. A test can install a *rule* that delays, loses or refuses requests.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,17 +42,17 @@ pub enum Fate {
     /// The store's release does not know the request.
     Unknown,
     LoseAnswer,
-    /// Only a caller that would wait for four seconds is served.
+    /// The request is served only if its caller is willing to wait for four seconds.
     Slow,
     /// The caller hears of an unknown outcome, and the request waits in `WorldState::delayed`.
     Delay,
 }
 
-/// Serves the calls that are for a store.
+/// Serves the requests that are addressed to a store and not to a region.
 pub type StoreCalls = Box<dyn Fn(StoreId, Request) -> Reply<Answer> + Send>;
 type Rule = Box<dyn FnMut(&Request) -> Fate + Send>;
 
-/// The parts that tasks reach.
+/// The state that the world shares with the tasks that run in it.
 #[derive(Default)]
 pub struct WorldState {
     now: AtomicU64,
@@ -67,14 +67,14 @@ pub struct WorldState {
     pub denies_barriers: AtomicBool,
     pub safe_points: Mutex<SafePoints>,
     pub timestamp_questions: AtomicU64,
-    /// How much longer than a message the oracle's next timestamps travel.
+    /// The extra delay of the TSO's next answers, on top of the usual latency.
     pub oracle_delay: Mutex<Duration>,
     /// The region whose leader is the nearest replica.
     pub near: Mutex<Option<RegionId>>,
     pub scarce_bytes: Mutex<Option<u64>>,
     /// Whether the store is of a release without watches.
     pub is_released: AtomicBool,
-    /// Without this, a store refuses such calls, and watches ask each region.
+    /// The handler of requests to stores. Without one, these requests are refused, and watches read each region.
     pub store_calls: Mutex<Option<StoreCalls>>,
     /// A region that refuses all requests.
     pub absent: Mutex<Option<RegionId>>,
@@ -82,7 +82,7 @@ pub struct WorldState {
     pub delayed: Mutex<Vec<Request>>,
 }
 
-/// The cluster's side of the links and of the oracle.
+/// The fake network: it delivers the client's requests to the regions, and answers as the TSO.
 struct Wire(Arc<WorldState>);
 
 pub struct World {
@@ -94,7 +94,7 @@ pub struct World {
 }
 
 impl World {
-    /// A cluster with borders at these plain keys.
+    /// Creates a cluster whose regions have their borders at these plain keys.
     pub fn new(borders: &[&str]) -> Self {
         Self::with(borders, GcConfig::default())
     }
@@ -113,7 +113,7 @@ impl World {
         Self { client: shared.client(), shared, tasks, mvcc, running: FuturesUnordered::new() }
     }
 
-    /// Ends the store's tasks, and starts new ones. The store forgets its uses of timestamps.
+    /// Ends the store's tasks, and starts new ones. The store forgets which timestamps its recent reads have used.
     pub fn restart(&mut self, config: GcConfig) {
         self.running.clear();
         self.shared.spawned.lock().clear();
@@ -185,7 +185,7 @@ impl World {
         result.map(drop)
     }
 
-    /// All pairs, as `a=1 b=2`.
+    /// Returns all pairs, formatted like `a=1 b=2`.
     pub fn data(&mut self) -> String {
         let txn = self.begin(Protocol::OnePhase);
         text(self.run(txn.scan(KeyRange::all(), usize::MAX)).unwrap())
@@ -204,7 +204,7 @@ impl World {
         self.shared.sent.lock().iter().map(amount).sum()
     }
 
-    /// Serves a request in the region of a plain key, past all rules.
+    /// Serves a request in the region of a plain key, bypassing the test's rule.
     pub fn serve(&mut self, key: &str, request: impl Into<Request>) -> Answer {
         self.run(self.shared.serve(key, request.into())).unwrap()
     }
@@ -232,7 +232,7 @@ impl WorldState {
         Client::new(Host::new(Arc::clone(self) as _, Arc::clone(&wire) as _), wire)
     }
 
-    /// Begins what [`World::serve`] does.
+    /// Like [`World::serve`], but returns the future of the answer instead of running it.
     pub fn serve(&self, key: &str, request: Request) -> Reply<Answer> {
         serve(&self.region(Seek::At(&key::encode(key.as_bytes()))), request, false)
     }
@@ -260,7 +260,7 @@ impl WorldState {
         regions.insert(at + 1, right);
     }
 
-    /// Gives the region of a plain key its next tenure without a handover, as an election does.
+    /// Simulates an election in the region of a plain key: a new leadership begins, without the old leader's memory.
     pub fn elect(&self, plain: &str) {
         let row = key::encode(plain.as_bytes());
         let mut regions = self.regions.lock();
@@ -380,7 +380,7 @@ impl Links<Mvcc> for Wire {
         *self.0.scarce_bytes.lock()
     }
 
-    /// Each prewrite counts as a written key of each region.
+    /// Lists the led regions for GC. Each prewrite in the world counts as one written key in every region.
     fn led(&self, from: &[u8], limit: usize) -> Vec<Led> {
         let written_keys = self.0.sent.lock().iter().filter(|sent| matches!(sent, Request::Prewrite(_))).count() as u64;
         let regions = self.0.regions.lock();
@@ -392,7 +392,7 @@ impl Links<Mvcc> for Wire {
     }
 }
 
-/// Like pd-server, it moves its clock every 50 ms.
+/// Like pd-server, this TSO moves its clock in steps of 50 ms.
 impl Oracle for Wire {
     fn timestamps(&self, count: u32) -> Reply<Timestamp> {
         self.0.timestamp_questions.fetch_add(1, Ordering::SeqCst);
