@@ -298,7 +298,12 @@ impl Client {
                 Box::pin(runs.give_way(&txn)).await;
             }
             match txn.clone().conclude(result).await {
-                ControlFlow::Break(result) => return result.inspect(|_| runs.win()),
+                ControlFlow::Break(result) => {
+                    if result.is_ok() {
+                        runs.win();
+                    }
+                    return result;
+                }
                 ControlFlow::Continue(conflict) => runs.lose(&txn, conflict).await?,
             }
         }

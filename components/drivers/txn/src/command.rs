@@ -54,8 +54,10 @@ impl ClusterSession {
     /// Sends a command once, and waits for its answer until `end`. If the answer is lost, uses the time left in `retry`
     /// to find out the outcome. The only error is `Undetermined`.
     pub async fn try_command(&self, command: &CommandRequest, end: Instant, retry: &Retry<'_>) -> Result<Tried, Error> {
-        let rows = key::span(command).filter(|_| fits_group(command) && !self.has_met_old_store());
-        let Some(rows) = rows else { return Ok(Tried::Unfit) };
+        let Some(rows) = key::span(command) else { return Ok(Tried::Unfit) };
+        if !fits_group(command) || self.has_met_old_store() {
+            return Ok(Tried::Unfit);
+        }
         let build = |region: &RegionDescriptor| region.range.encloses(&rows).then(|| command.clone().into());
         let tried = match self.host().call(Target::at(rows.start.clone(), end), &build).await {
             Ok((_, None)) => Tried::Unfit,

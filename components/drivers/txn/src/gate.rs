@@ -103,7 +103,7 @@ impl Gate {
         // commits, this would keep the TSO busy without a pause. So those ask only when their answer needs it, and one
         // such request then also serves all commits that have arrived before it.
         let asks_early = commits && others < MANY_COMMITS && !self.has_reached(request.newest_timestamp());
-        let early = asks_early.then(|| self.cluster.oracle().ask());
+        let early = if asks_early { Some(self.cluster.oracle().ask()) } else { None };
         let gate = self.clone();
         Responder::new(move |result: Result<Answer, RequestError>| {
             gate.commits.fetch_sub(commits.into(), Ordering::Relaxed);

@@ -68,7 +68,9 @@ impl RangeLock {
             let mut rest = Some(KeyRange::all());
             while let Some(next) = rest.and_then(|rest| within(&ranges, &rest).next()) {
                 lock.asked.lock().push(next.start.clone());
-                keeper.take().into_iter().for_each(|keeper| cluster.clean_up(keeper));
+                if let Some(keeper) = keeper.take() {
+                    cluster.clean_up(keeper);
+                }
                 let from = KeyRange::new(next.start, Bytes::new());
                 rest = match lock.take_first(cluster, &ranges, &from).await {
                     Err(error) if error.is_unknown_request() => {

@@ -48,7 +48,7 @@ impl Database {
                 let left = leases.time_to_live(lease).await?.map_or(Duration::ZERO, |time| time.left);
                 return Ok(Ttl::Left(left.max(Duration::from_millis(1))));
             }
-            Ok(snapshot.get(key).await?.map_or(Ttl::Absent, |_| Ttl::Forever))
+            Ok(if snapshot.get(key).await?.is_some() { Ttl::Forever } else { Ttl::Absent })
         }))
     }
 

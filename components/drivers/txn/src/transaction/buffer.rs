@@ -161,7 +161,9 @@ impl Buffer {
         let size = |write: &Write| key.len() + write.value().map_or(0, Bytes::len);
         check_size("key", key.len(), MAX_KEY_BYTES)?;
         check_size("value", write.value().map_or(0, Bytes::len), MAX_VALUE_BYTES)?;
-        self.ties.get_mut(&key).into_iter().for_each(|tie| *tie = Tie::Cut);
+        if let Some(tie) = self.ties.get_mut(&key) {
+            *tie = Tie::Cut;
+        }
         let replaced_adds = self.adds.remove(&key);
         if replaced_adds.is_some() && matches!(write, Write::Insert(_)) {
             return Err(Error::AlreadyExists { key });

@@ -73,7 +73,7 @@ impl Commit {
             Ok(commit_ts) => Some(Outcome::Committed(*commit_ts)),
             Err(error) => (!error.is_undetermined()).then_some(Outcome::RolledBack),
         };
-        if let Some(outcome) = outcome.filter(|_| has_locks) {
+        if has_locks && let Some(outcome) = outcome {
             owner.cluster.clean_up(clean_up(owner.clone(), keys, protocol, outcome));
         }
         result.map(|commit_ts| (commit_ts, protocol))

@@ -22,7 +22,9 @@ impl TxnCore {
     pub async fn prepare_commit(&self) -> Result<(), Error> {
         self.with_open(|open| {
             open.is_committing = true;
-            open.locks.iter_mut().for_each(|locks| locks.heartbeats = None);
+            if let Some(locks) = &mut open.locks {
+                locks.heartbeats = None;
+            }
         })?;
         // All transactions lock their counters in key order, and the lease records last. So they cannot deadlock on
         // them.
@@ -73,10 +75,13 @@ impl TxnCore {
             // A clone of the transaction may have locked one of the keys meanwhile. A key must be locked only once,
             // because a second lock would hide the loss of the first one (T31).
             let are_new = keys.iter().all(|key| open.buffer.has_adds(key));
-            Ok::<_, Error>(open.locks.as_mut().filter(|_| are_new).map(|locks| {
-                locks.pending = keys.clone();
-                (locks.owner.clone(), locks.for_update_ts)
-            }))
+            match &mut open.locks {
+                Some(locks) if are_new => {
+                    locks.pending = keys.clone();
+                    Ok::<_, Error>(Some((locks.owner.clone(), locks.for_update_ts)))
+                }
+                _ => Ok(None),
+            }
         })??;
         let Some((owner, for_update_ts)) = asking else { return Ok(false) };
         let values = owner.lock_all(&keys, for_update_ts).await?;

@@ -102,7 +102,9 @@ impl Cursor {
 
     /// Reads pages until one has a pair, or the range ends.
     async fn fill(&mut self) -> Result<(), Error> {
-        while let Some(range) = self.unread.clone().filter(|_| self.page.is_empty()) {
+        while self.page.is_empty()
+            && let Some(range) = self.unread.clone()
+        {
             let Plan { direction, limit, keys_only, skips_locked, .. } = self.plan;
             let snapshot = self.snapshot().await?;
             let (pairs, unread) = if skips_locked {
@@ -159,7 +161,7 @@ impl Cursor {
             None => Some(range),
         };
         let is_noted = !skips_locked && txn.0.options.isolation == Isolation::Serializable;
-        if let Some(seen) = seen.filter(|_| is_noted) {
+        if is_noted && let Some(seen) = seen {
             buffer.note_range(seen);
         }
         let Some(key) = key else {

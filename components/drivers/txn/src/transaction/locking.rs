@@ -83,7 +83,11 @@ impl TxnCore {
             turn.succeed();
         }
         let is_committing = self.with_open(|open| open.is_committing);
-        let heartbeats = (*key == owner.primary && is_committing == Ok(false)).then(|| start_heartbeats(owner.clone()));
+        let heartbeats = if *key == owner.primary && is_committing == Ok(false) {
+            Some(start_heartbeats(owner.clone()))
+        } else {
+            None
+        };
         if is_committing.is_err() {
             // A clone has ended the transaction during the wait. Its release may have come before this lock existed, so
             // remove the lock here.

@@ -244,7 +244,10 @@ impl TxnCore {
         let commit = Commit { owner, keys, mutations, for_update_ts, reads, is_start_fresh, protocol };
         let mut lost_at = None;
         let result = commit.run(&mut lost_at).await;
-        let (commit_ts, protocol) = result.inspect_err(|_| self.state.lock().lost_at = lost_at)?;
+        if result.is_err() {
+            self.state.lock().lost_at = lost_at;
+        }
+        let (commit_ts, protocol) = result?;
         if !shared_leases.is_empty() {
             self.cluster.lease_records()?.share(shared_leases, commit_ts);
         }

@@ -259,7 +259,7 @@ fn lock_of(key: &Bytes) -> Mutation {
 }
 
 fn value_in(mut response: PessimisticLockResponse) -> Option<Bytes> {
-    response.values.pop().filter(|_| response.not_founds.first() == Some(&false))
+    if response.not_founds.first() == Some(&false) { response.values.pop() } else { None }
 }
 
 /// Returns whether a range lock has refused the request. The store reports that as a conflict without a timestamp.

@@ -240,7 +240,10 @@ impl FromStr for Cursor {
         let (pairs, rest) = text.trim().as_bytes().as_chunks::<2>();
         let bytes: Option<Vec<u8>> =
             pairs.iter().map(|[high, low]| Some((digit(*high)? << 4 | digit(*low)?) as u8)).collect();
-        Self::from_bytes(&bytes.filter(|_| rest.is_empty()).ok_or_else(|| damaged("it is not pairs of hex digits"))?)
+        match bytes {
+            Some(bytes) if rest.is_empty() => Self::from_bytes(&bytes),
+            _ => Err(damaged("it is not pairs of hex digits")),
+        }
     }
 }
 

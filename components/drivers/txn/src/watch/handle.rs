@@ -63,7 +63,9 @@ impl WatchHandle {
         shared.wanted = shared.wanted.max(at);
         let reader = shared.reader.take();
         drop(shared);
-        reader.into_iter().for_each(Waker::wake);
+        if let Some(reader) = reader {
+            reader.wake();
+        }
     }
 
     /// [Requests](Self::want) a resolved timestamp at or above `at`, and waits until the watch has delivered one.

@@ -124,7 +124,10 @@ impl Pages {
     ) -> Result<Round, WatchError> {
         let round = Mutex::new(round);
         let parts = stream::try_unfold(Vec::from_iter(ranges.into_iter().rev()), |mut ranges| async {
-            let Some(range) = ranges.pop().filter(|_| !round.lock().is_in_vain()) else { return Ok(None) };
+            let Some(range) = ranges.pop() else { return Ok(None) };
+            if round.lock().is_in_vain() {
+                return Ok(None);
+            }
             let (part, beyond) = self.first_part(&range).await?;
             ranges.extend(beyond);
             Ok(Some((part, ranges)))
@@ -184,8 +187,10 @@ impl Pages {
             self.handle.note_page();
             let mut round = round.lock();
             round.add(Point::mark(Timestamp(resolved_ts)), changes.into_iter().map(detached), locks);
-            let Some(next) = next.filter(|_| !round.is_in_vain()) else { return Ok(()) };
-            (part.start, done) = next;
+            match next {
+                Some(next) if !round.is_in_vain() => (part.start, done) = next,
+                _ => return Ok(()),
+            }
         }
     }
 
@@ -232,7 +237,9 @@ struct Named<'a> {
 
 impl Drop for Named<'_> {
     fn drop(&mut self) {
-        self.stall.iter().for_each(|stall| self.handle.end_stall(stall));
+        if let Some(stall) = &self.stall {
+            self.handle.end_stall(stall);
+        }
     }
 }
 

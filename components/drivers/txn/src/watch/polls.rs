@@ -123,7 +123,11 @@ impl Polls {
         let done = from.whole();
         let has_news = self.stores.news(done) > done;
         let wait_ms = until.since(self.host.now()).as_millis() as u32;
-        if let Some(store) = self.stores.sole().filter(|_| !has_news && wait_ms > 0 && from.key().is_none()) {
+        if let Some(store) = self.stores.sole()
+            && !has_news
+            && wait_ms > 0
+            && from.key().is_none()
+        {
             let mut poll = self.stores.poll(store, &PollRequest { wait_ms, ..self.request(from, pushed) });
             self.stores.begin_wait(until);
             let poll = match self.host.before(until + self.patience(), &mut poll).await {
@@ -174,7 +178,8 @@ impl Polls {
         if is_spanned.is_none_or(|is_spanned| is_spanned && !has_waited) {
             self.note_time(began);
         }
-        let only = polling.answers.first_key_value().filter(|_| polling.answers.len() == 1 && filled.is_none());
+        let only =
+            if polling.answers.len() == 1 && filled.is_none() { polling.answers.first_key_value() } else { None };
         let sole = only.and_then(|(store, (_, answer))| answer.wanted_ts.and(Some(*store)));
         self.stores.note_round(|store| polling.answers.contains_key(&store), filled.is_some(), sole);
         Ok(filled
@@ -254,7 +259,9 @@ impl Polls {
             polling.asked.remove(&store);
             let Some(answer) = answer else { continue };
             WatchError::check_history(answer.oldest_ts)?;
-            if let Some(Position { commit_ts, key }) = answer.late.clone().filter(|_| answer.has_true_cover) {
+            if answer.has_true_cover
+                && let Some(Position { commit_ts, key }) = answer.late.clone()
+            {
                 return Err(WatchError::LateVersion { key, commit: Timestamp(commit_ts) });
             }
             self.handle.note_store(Some(store), answer.keeps_range_deletes);

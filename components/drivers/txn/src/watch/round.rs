@@ -79,7 +79,7 @@ impl Round {
         while let Some(done) = self.changes.first_entry().filter(|first| *first.key() <= from) {
             done.remove();
         }
-        let last = self.changes.keys().nth(count - 1).filter(|_| self.changes.len() > count);
+        let last = if self.changes.len() > count { self.changes.keys().nth(count - 1) } else { None };
         // End the round at a whole commit timestamp before anything is read. Otherwise `take` would drop the values of
         // the incomplete last timestamp, and the next round would read them again.
         let until = self.undivided(&from, last.unwrap_or(&self.until));
@@ -186,11 +186,14 @@ impl Ready {
     /// commit timestamp, unless its first timestamp alone is larger than `max_bytes`.
     pub(super) fn next(&mut self, max_bytes: usize) -> (Vec<Change>, Point) {
         let mut bytes = 0;
-        let is_full = |change: &Change| {
+        let mut count = 0;
+        for change in &self.changes {
             bytes += change_bytes(change);
-            bytes >= max_bytes
-        };
-        let count = self.changes.iter().position(is_full).map_or(self.changes.len(), |last| last + 1);
+            count += 1;
+            if bytes >= max_bytes {
+                break;
+            }
+        }
         let Some(following) = self.changes.get(count).map(|change| change.commit_ts) else {
             return (self.changes.drain(..).collect(), self.until.clone());
         };

@@ -222,7 +222,9 @@ impl Stream for ByteWatch {
         watch.beat = None;
         if let Some(Ok(batch)) = &next {
             watch.repeat = Some(empty(&batch.cursor, batch.resolved));
-            batch.resolved.into_iter().for_each(|mark| watch.handle.note_mark(mark));
+            if let Some(mark) = batch.resolved {
+                watch.handle.note_mark(mark);
+            }
         } else {
             watch.batches = None;
             watch.handle.end();

@@ -46,8 +46,9 @@ impl<K, V> Watch<K, V> {
         V: 'static,
     {
         let identity: PassOn<Bytes, Bytes> = |batch| batch;
-        let pass_on = (&identity as &dyn Any).downcast_ref::<PassOn<K, V>>().copied();
-        Self { watch, delayed: None, codec: range.codec, pass_on: pass_on.filter(|_| range.codec.is_plain) }
+        let pass_on =
+            if range.codec.is_plain { (&identity as &dyn Any).downcast_ref::<PassOn<K, V>>().copied() } else { None };
+        Self { watch, delayed: None, codec: range.codec, pass_on }
     }
 
     /// Returns the next batch, or `None` after an error that ends the watch. Dropping the future loses no batch.
@@ -72,7 +73,7 @@ impl<K, V> Watch<K, V> {
     /// Returns the cursor of the last batch, or before the first batch the cursor of the start. Returns `None` while
     /// the start lies in the future, and from an `Undecodable` error until the batch that it belongs to.
     pub fn cursor(&self) -> Option<&Cursor> {
-        self.watch.cursor().filter(|_| self.delayed.is_none())
+        if self.delayed.is_some() { None } else { self.watch.cursor() }
     }
 
     /// Returns a handle, with which other tasks can see the watch's status and request a resolved timestamp.
@@ -81,7 +82,13 @@ impl<K, V> Watch<K, V> {
     }
 
     fn changes(&self, batch: &Batch, errors: &mut VecDeque<Error>) -> Vec<Change<K, V>> {
-        batch.changes.iter().filter_map(|change| self.change(change, errors)).collect()
+        let mut decoded = Vec::new();
+        for change in &batch.changes {
+            if let Some(change) = self.change(change, errors) {
+                decoded.push(change);
+            }
+        }
+        decoded
     }
 
     fn change(&self, change: &Change, errors: &mut VecDeque<Error>) -> Option<Change<K, V>> {
