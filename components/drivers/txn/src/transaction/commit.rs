@@ -54,6 +54,8 @@ impl Commit {
     /// A background task commits or removes the remaining locks. If the outcome is unknown, the locks stay, and the
     /// next request that meets them resolves them.
     pub async fn run(mut self, lost_at: &mut Option<Bytes>) -> Result<(Timestamp, Protocol), Error> {
+        assert!(!self.keys.is_empty(), "a transaction without writes and locks needs no commit");
+        assert_eq!(self.keys.len(), self.mutations.len(), "each key of a commit has one mutation");
         if let Some(command) = self.command()
             && let Some(commit_ts) = Box::pin(self.commit_at_leader(command)).await?
         {

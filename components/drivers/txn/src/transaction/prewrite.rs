@@ -56,6 +56,7 @@ impl Prewrite<'_> {
     /// Prewrites all batches, which are ranges of indices into `keys`. After a failure no new request is sent. The
     /// requests in flight are still awaited, or their locks could be written after the clean-up.
     pub async fn run(&self, batches: Vec<Range<usize>>) -> Result<Prewritten, Error> {
+        assert!(self.protocol != Protocol::OnePhase || batches.len() == 1, "T22: a one-phase commit is one request");
         let has_failed = &AtomicBool::new(false);
         let call = |batch| async move {
             let result = self.batch(batch, has_failed).await;

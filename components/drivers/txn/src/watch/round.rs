@@ -76,6 +76,8 @@ impl Round {
     /// Prepares the next round from this plan. Returns an empty round for at most `count` points after `from`, and the
     /// versions that this round must read, sorted by key.
     pub(super) fn fetch(&mut self, from: Point, count: usize, max_bytes: usize) -> (Self, Vec<Position>) {
+        assert!(self.purpose == Purpose::Plan, "W15: only a plan lists the versions to fetch");
+        assert!(count > 0, "a round fetches at least one version");
         while let Some(done) = self.changes.first_entry().filter(|first| *first.key() <= from) {
             done.remove();
         }
