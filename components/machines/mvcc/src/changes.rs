@@ -80,8 +80,9 @@ impl<'a> Changes<'a> {
     ) -> Option<Bytes> {
         if value.len() > longest {
             self.batch.put(ColumnFamily::Default, key::value(row, start_ts), value.clone());
+            return None;
         }
-        (value.len() <= longest).then(|| value.clone())
+        Some(value.clone())
     }
 
     pub(crate) fn put_version(&mut self, row: &[u8], commit_ts: Timestamp, record: &Record) -> Result<(), ReadError> {

@@ -149,7 +149,9 @@ impl<'a> Context<'a> {
         let (sender, receiver) = oneshot::channel();
         let waker = self.turn.waker();
         let deliver = move |answer: Option<T>| {
-            if answer.is_some_and(|answer| sender.send(answer).is_ok()) {
+            if let Some(answer) = answer
+                && sender.send(answer).is_ok()
+            {
                 waker.wake_here();
             }
         };

@@ -69,7 +69,9 @@ impl Graph {
         // Each transaction that was reached, with the edge that led there.
         let mut reached = BTreeMap::from([(from, None)]);
         let mut open = vec![from];
-        while let Some(waiter) = open.pop().filter(|_| !reached.contains_key(&to)) {
+        while !reached.contains_key(&to)
+            && let Some(waiter) = open.pop()
+        {
             for (_, edge) in
                 self.edges.range((waiter, 0, 0)..=(waiter, u64::MAX, u64::MAX)).filter(|(_, edge)| edge.expires > now)
             {

@@ -57,9 +57,12 @@ impl HistorySize {
     /// The oldest history point that keeps at most so many bytes. `None` if all parts fit.
     pub fn point_for(&self, max_bytes: u64) -> Option<Timestamp> {
         let mut kept = 0;
-        self.0.iter().rev().find_map(|(until, bytes)| {
+        for (until, bytes) in self.0.iter().rev() {
             kept += bytes;
-            (kept > max_bytes).then_some(*until)
-        })
+            if kept > max_bytes {
+                return Some(*until);
+            }
+        }
+        None
     }
 }

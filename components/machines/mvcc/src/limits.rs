@@ -62,9 +62,10 @@ pub(crate) fn check(request: &Request) -> Result<(), String> {
             };
             check_mutations(&prewrite.mutations, is_served)?;
             check_locks(&prewrite.mutations, &prewrite.primary_lock)?;
-            let secondaries =
-                prewrite.secondaries.iter().filter(|_| prewrite.use_async_commit).map(|key| key.len() + 4);
-            check_size("bytes of secondary keys", secondaries.sum(), MAX_SECONDARY_BYTES, "commit in two phases")?;
+            if prewrite.use_async_commit {
+                let bytes = prewrite.secondaries.iter().map(|key| key.len() + 4).sum();
+                check_size("bytes of secondary keys", bytes, MAX_SECONDARY_BYTES, "commit in two phases")?;
+            }
             check_finite(prewrite.for_update_ts.max(prewrite.min_commit_ts))
         }
         Request::PessimisticLock(lock) => {

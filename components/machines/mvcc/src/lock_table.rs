@@ -339,13 +339,17 @@ impl Table {
     }
 
     fn count_full(&self, memory: LockMemory) {
-        self.metrics.iter().for_each(|metrics| metrics.lock_memory_full[memory].inc());
+        if let Some(metrics) = &self.metrics {
+            metrics.lock_memory_full[memory].inc();
+        }
     }
 }
 
 impl Drop for Table {
     fn drop(&mut self) {
-        self.metrics.iter().for_each(|metrics| metrics.lost_locks.inc_by(self.unstored.len() as u64));
+        if let Some(metrics) = &self.metrics {
+            metrics.lost_locks.inc_by(self.unstored.len() as u64);
+        }
     }
 }
 

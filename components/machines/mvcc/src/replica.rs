@@ -56,7 +56,9 @@ impl Replica {
         let layer = mvcc.clone();
         mvcc.queue(LayerTask::Sync(Responder::new(move |answer: Option<(Timestamp, _)>| {
             // First: a read that sees the new count relies on the safe points.
-            answer.into_iter().for_each(|(_, safe_points)| layer.learn(safe_points));
+            if let Some((_, safe_points)) = answer {
+                layer.learn(safe_points);
+            }
             done.respond(answer.map(|_| uncovered));
         })));
     }

@@ -130,7 +130,9 @@ impl Memory {
                 reads.is_synced.store(true, Ordering::SeqCst);
             }
             let wakers = reads.asking.lock().take();
-            wakers.iter().flatten().filter(|_| answer.is_some()).for_each(Waker::wake);
+            if answer.is_some() {
+                wakers.iter().flatten().for_each(Waker::wake);
+            }
         })));
     }
 }

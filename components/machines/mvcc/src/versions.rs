@@ -62,7 +62,9 @@ impl<'a> Versions<'a> {
             start_ts.0.checked_sub(1).map_or_else(|| key::behind(row), |before| key::commit(row, Timestamp(before)));
         let mut cursor = self.row_cursor(key::commit(row, Timestamp::MAX), end)?;
         let mut history = History::default();
-        while let Some((stored, value)) = cursor.entry().filter(|_| history.own.is_none()) {
+        while history.own.is_none()
+            && let Some((stored, value)) = cursor.entry()
+        {
             let record_key = parts(stored)?;
             history.newest_record.get_or_insert(record_key.1);
             match record_key {

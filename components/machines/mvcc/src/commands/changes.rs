@@ -133,7 +133,7 @@ impl Page {
         let own = self.rest.intersect(&context.turn.region().range);
         let resolved = Timestamp(self.response.resolved_ts);
         // In each slice: while the page has waited for its worker, other pages may have filled the journal (W22).
-        let journal = Some(context.mvcc.journal()).filter(|_| !request.is_snapshot);
+        let journal = if request.is_snapshot { None } else { Some(context.mvcc.journal()) };
         let look = |most| journal.and_then(|journal| journal.candidates(&own, needed(request), resolved, most));
         let listed = look(SHORT_LOOK);
         let mut may_look = listed.is_none();

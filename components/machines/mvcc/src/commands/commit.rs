@@ -43,7 +43,9 @@ pub(super) fn commit(
                     progress.is_primary_first = true;
                     return Ok(Step::Again);
                 }
-                left.extend(changes.is_full().then(|| row.clone()));
+                if changes.is_full() {
+                    left.push(row.clone());
+                }
             }
             None => match versions.history(row, start_ts)?.own {
                 Some(Outcome::Committed(_)) => {}
@@ -96,7 +98,9 @@ pub(super) fn roll_back(
     }
     let mut changes = Changes::new(context, Growth::Frees);
     let prewritten = open.iter().filter_map(|(_, lock)| lock.as_ref()).find(|lock| lock.kind != Kind::Pessimistic);
-    if let Some(lock) = prewritten.filter(|_| !progress.is_rolled_back) {
+    if !progress.is_rolled_back
+        && let Some(lock) = prewritten
+    {
         let primary = key::encode(&lock.primary);
         let outcome = if progress.rows.contains(&primary) {
             // The leader may die after the first batch (T25).
@@ -122,7 +126,9 @@ pub(super) fn roll_back(
             // A prewrite may still be on its way.
             None => changes.forbid(row, start_ts),
         })?;
-        left.extend(changes.is_full().then(|| row.clone()));
+        if changes.is_full() {
+            left.push(row.clone());
+        }
     }
     Ok(progress.write_part(changes, left, Some(BatchRollbackResponse::default())))
 }

@@ -227,7 +227,9 @@ impl Count {
             Source::Known => false,
             Source::Renewed => true,
         };
-        self.found.extend(is_new.then_some(tally));
+        if is_new {
+            self.found.push(tally);
+        }
     }
 }
 

@@ -172,7 +172,9 @@ impl GcPass {
             let entry = cursor.entry();
             let ended = self.row.take_if(|row| entry.is_none_or(|(stored, _)| !stored.starts_with(&row.row)));
             if let Some(Row { row, delete, history, .. }) = ended {
-                delete.into_iter().for_each(|delete| self.garbage.add(&row, ColumnFamily::Write, delete));
+                if let Some(delete) = delete {
+                    self.garbage.add(&row, ColumnFamily::Write, delete);
+                }
                 self.history.add(history.parts());
             }
             let Some((stored, value)) = entry else {

@@ -106,7 +106,10 @@ pub(super) fn resolve(
     }
     let outcome = |lock: &Lock| {
         let is_meant = request.primary.as_ref().is_none_or(|primary| *primary == lock.primary);
-        statuses.get(&lock.start_ts.0).filter(|_| is_meant).map(|commit_ts| {
+        if !is_meant {
+            return None;
+        }
+        statuses.get(&lock.start_ts.0).map(|commit_ts| {
             if *commit_ts == 0 { Outcome::RolledBack } else { Outcome::Committed(Timestamp(*commit_ts)) }
         })
     };
@@ -168,7 +171,9 @@ fn end_locks<'a, Plan, R: Default>(
             && let Some(plan) = choose(&lock)
         {
             changes.add(|changes| end(changes, row, &lock, plan))?;
-            left.extend(changes.is_full().then(|| row.clone()));
+            if changes.is_full() {
+                left.push(row.clone());
+            }
         }
     }
     let answer = (has_keys || progress.is_exhausted).then(R::default);

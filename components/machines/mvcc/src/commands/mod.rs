@@ -244,7 +244,9 @@ fn evaluate(context: Context<'_>, request: &Request, progress: &mut CommandProgr
     }
     if let Some(load) = &mut progress.load {
         let has_ended = context.load_index(load)?;
-        progress.load.take_if(|_| has_ended);
+        if has_ended {
+            progress.load = None;
+        }
         return Ok(if has_ended { Step::Again } else { Step::More });
     }
     let rows = &progress.rows;

@@ -234,7 +234,7 @@ fn tell(
     response: &mut PessimisticLockResponse,
 ) -> Result<(), Stop> {
     let exists = present.is_some();
-    let wanted = present.filter(|_| request.return_values || newer.is_some());
+    let wanted = if request.return_values || newer.is_some() { present } else { None };
     let value = wanted.map(|version| context.versions().value(row, version.record)).transpose()?.unwrap_or_default();
     context.turn.take_room(value.len())?;
     if is_forced(request) {
@@ -289,11 +289,13 @@ impl Wait {
             return Self { index, holder, since, cycle: None, _joined, _edge };
         }
         // No transaction waits for one that has no lock.
-        let cycle = (!request.is_first_lock).then(|| {
+        let cycle = if request.is_first_lock {
+            None
+        } else {
             let (responder, cycle) = context.ask();
             context.mvcc.queue(LayerTask::Detect { edge, responder, ended });
-            cycle
-        });
+            Some(cycle)
+        };
         Self { index, holder, since, cycle, _joined, _edge }
     }
 

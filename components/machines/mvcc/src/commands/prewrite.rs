@@ -146,7 +146,10 @@ pub(super) fn prewrite(
         if is_whole { write(&mut changes)? } else { changes.add(write)? }
     }
     // A commit in two phases takes its timestamp after the answer, and so above the floor.
-    progress.pending = pending.filter(|_| mode != CommitMode::TwoPhase);
+    if mode == CommitMode::TwoPhase {
+        pending = None;
+    }
+    progress.pending = pending;
     // After a full batch the request goes on like its own repeat (T25).
     let answer = (!changes.is_full()).then(|| response(mode, answered));
     Ok(changes.write(answer))

@@ -78,6 +78,7 @@ impl CommandProgress {
         let count = (2 * (self.rows.len() - left.len())).clamp(1, PART_ROWS);
         left.into_iter().rev().for_each(|row| self.later.push_front(row));
         self.rows = self.later.drain(..count.min(self.later.len())).collect();
-        changes.write(answer.filter(|_| self.rows.is_empty()))
+        let is_last_part = self.rows.is_empty();
+        changes.write(if is_last_part { answer } else { None })
     }
 }

@@ -38,7 +38,9 @@ pub(super) fn range_lock(
         Action::Renew => range_locks.renew(request.owner, now),
         Action::Lift => range_locks.lift(request.owner, now),
         Action::Take if progress.stage == Stage::Stands => {
-            while let Some(range) = request.ranges.get(progress.done).filter(|_| progress.locks.len() < MAX_LISTED) {
+            while progress.locks.len() < MAX_LISTED
+                && let Some(range) = request.ranges.get(progress.done)
+            {
                 let rest = progress.rest.get_or_insert_with(|| key::encode_range(&range.start_key, &range.end_key));
                 let has_ended = list(context, rest, u64::MAX, MAX_LISTED, &mut progress.locks)?;
                 if !has_ended {

@@ -46,7 +46,10 @@ impl<'a> Reader<'a> {
             isolation: context.map_or(IsolationLevel::Si, kvrpcpb::Context::isolation_level),
             resolved: context.map_or(&[], |context| &context.resolved_locks),
             resolved_primaries: context.map_or(&[], |context| &context.resolved_primaries),
-            committed: context.filter(|_| !needs_commit_ts).map_or(&[], |context| &context.committed_locks),
+            committed: match context {
+                Some(context) if !needs_commit_ts => &context.committed_locks[..],
+                _ => &[],
+            },
             needs_start_ts: false,
         }
     }

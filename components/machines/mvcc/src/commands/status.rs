@@ -105,8 +105,10 @@ fn check_lock(
         return Ok(changes.answer(response));
     } else {
         // A lock that commits after the caller's timestamp does not block the caller.
-        let pushed = pushed(&lock, request).filter(|_| caller.is_finite() && caller >= lock.min_commit_ts);
-        if let Some(min_commit_ts) = pushed {
+        if caller.is_finite()
+            && caller >= lock.min_commit_ts
+            && let Some(min_commit_ts) = pushed(&lock, request)
+        {
             lock.min_commit_ts = min_commit_ts;
             changes.put_lock(row, &lock);
         }
@@ -169,7 +171,7 @@ pub(super) fn check_secondaries(
         return Ok(changes.answer(response));
     }
     progress.locks.extend(locks);
-    let locks = progress.later.is_empty().then(|| std::mem::take(&mut progress.locks));
+    let locks = if progress.later.is_empty() { Some(std::mem::take(&mut progress.locks)) } else { None };
     let response = locks.map(|locks| CheckSecondaryLocksResponse { locks, ..CheckSecondaryLocksResponse::default() });
     Ok(progress.write_part(changes, Vec::new(), response))
 }

@@ -187,7 +187,7 @@ fn read_versions(
         let has_value = version.as_ref().is_some_and(Version::has_value);
         let commit_ts = version.as_ref().map_or(Timestamp::ZERO, |version| version.commit_ts);
         let is_wanted = commit_ts > query.changed_after || has_value && query.values.is_some();
-        let kept = (is_wanted || has_value || has_newer).then(|| buffer.split().freeze());
+        let kept = if is_wanted || has_value || has_newer { Some(buffer.split().freeze()) } else { None };
         if has_value || !planted!("tally-forgets-deletes") {
             newest = newest.max(commit_ts);
         }

@@ -128,7 +128,7 @@ impl Round {
         let mut pending = Vec::new();
         mvcc.pending().close(closed, |entry| {
             if entry.last >= self.rows.start && self.rows.is_below_end(&entry.first) {
-                let ended = (entry.commit_ts <= wanted).then(|| entry.ended());
+                let ended = if entry.commit_ts <= wanted { Some(entry.ended()) } else { None };
                 pending.push((entry.commit_ts, entry.first.clone(), ended));
             }
         });
@@ -160,7 +160,7 @@ impl Round {
         let (unlocked, locks) = holders.finish();
         let resolved = pending.iter().map(|(commit_ts, ..)| Timestamp(commit_ts.0 - 1)).fold(unlocked, Timestamp::min);
         if resolved < wanted {
-            let change = (unlocked < wanted).then(|| active.subscriptions.get(&self.rows).change());
+            let change = if unlocked < wanted { Some(active.subscriptions.get(&self.rows).change()) } else { None };
             return Ok(Resolution::Held(pending.into_iter().filter_map(|(.., ended)| ended).chain(change).collect()));
         }
         let mut response =

@@ -92,7 +92,7 @@ impl Group {
     }
 
     pub(super) fn declare(&mut self, mvcc: &Mvcc, memory: &Memory, request: &GroupRequest) -> Access {
-        self.walk = (!self.ranges.is_empty()).then(|| Walk::new(memory.gaps.watch()));
+        self.walk = if self.ranges.is_empty() { None } else { Some(Walk::new(memory.gaps.watch())) };
         let Stage::Asking(answer, _) = &mut self.stage else { return self.latch(mvcc, memory, request) };
         let Ok(Some(last)) = answer.try_recv() else { return NOTHING };
         self.stage = Stage::Run(Timestamp(last.0 + 1 - request.commands.len() as u64));
@@ -109,7 +109,9 @@ impl Group {
         let mut rows: Vec<Bytes> = self.rows.values().map(|latched| latched.row.clone()).collect();
         self.running_write = Some(memory.gaps.write(rows.clone(), mvcc.shared_by_gaps()));
         // Two groups with ranges would wait for each other's rows. So they share a latch, which is that of no row.
-        rows.extend((!self.ranges.is_empty()).then(|| successor(&memory.range.start)));
+        if !self.ranges.is_empty() {
+            rows.push(successor(&memory.range.start));
+        }
         let blocks_from = request.commands.iter().map(|command| command.start_ts).min();
         planted!("group-blocks-no-reader", blocks_from = blocks_from.and(None));
         Access::Write { rows, blocks_from }
@@ -203,11 +205,16 @@ impl Group {
             for mutation in &mutations {
                 let row = &self.rows[&mutation.key].row;
                 let kind = kind(mutation);
-                let put = Some(&mutation.value).filter(|_| kind == Kind::Put);
-                let value = put.and_then(|value| changes.place_value(row, start_ts, value, VERSION_VALUE_BYTES));
+                let value = if kind == Kind::Put {
+                    changes.place_value(row, start_ts, &mutation.value, VERSION_VALUE_BYTES)
+                } else {
+                    None
+                };
                 changes.put_newest(row, commit_ts, &Record { kind, start_ts, value });
             }
-            if let Some(record) = mutations.first().filter(|_| command.has_credit) {
+            if command.has_credit
+                && let Some(record) = mutations.first()
+            {
                 context.memory.credits.open(&record.key, commit_ts, &answer, context.turn.now());
             }
             let has_written = !mutations.is_empty();

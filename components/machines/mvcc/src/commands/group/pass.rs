@@ -147,7 +147,10 @@ impl<'a, 'b> Pass<'a, 'b> {
 
     /// A renewal on credit needs no timestamp, so it leaves with the look (X13). A lock may be a committed revoke.
     fn renew_on_credit(&mut self, command: &CommandRequest) -> Result<Option<Done>, Left> {
-        let Some(key) = command.keys.first().filter(|_| command.has_credit) else { return Ok(None) };
+        if !command.has_credit {
+            return Ok(None);
+        }
+        let Some(key) = command.keys.first() else { return Ok(None) };
         let Found { lock: None, newest, .. } = self.latched(key)? else { return Ok(None) };
         let answer = self.context.memory.credits.renew(key, newest, self.context.turn.now());
         Ok(answer.map(|answer| Done { commit_ts: newest.0, answer, has_written: false }))
@@ -217,7 +220,10 @@ impl<'a, 'b> Pass<'a, 'b> {
                 None => GetResponse { not_found: true, ..Default::default() },
             }),
             Request::BatchGet(get) if !get.need_start_ts => {
-                let pairs = get.keys.iter().filter_map(|key| self.get(key).transpose()).collect::<Result<_, _>>()?;
+                let mut pairs = Vec::new();
+                for key in &get.keys {
+                    pairs.extend(self.get(key)?);
+                }
                 Answer::BatchGet(BatchGetResponse { pairs, ..Default::default() })
             }
             Request::Scan(scan) => {

@@ -21,7 +21,9 @@ pub(in crate::commands) fn enqueue(
     mut responder: Responder<Result<Answer, RequestError>>,
 ) {
     let Request::Command(command) = call.request else { unreachable!("only commands are queued") };
-    if let Some(record) = command.keys.first().filter(|_| command.is_renewal).map(|record| renewals::name(record)) {
+    if command.is_renewal
+        && let Some(record) = command.keys.first().map(|record| renewals::name(record))
+    {
         mvcc.renewals().note(record.clone(), now);
         let mvcc = mvcc.clone();
         let caller = responder;
@@ -70,7 +72,8 @@ pub(in crate::commands) fn last_renewal(context: Context<'_>, request: &RenewalR
     let is_outdated = request.reaper != 0 && request.epoch < epoch_of_reapers(context);
     let left = if is_outdated { ttl } else { arrived.max(credits.left(&request.key, ttl, now)) };
     let wants_turn = left.is_zero() && request.reaper != 0;
-    let taken = wants_turn.then(|| context.memory.reapers.take_turn(&request.key, request.reaper, now));
+    let taken =
+        if wants_turn { Some(context.memory.reapers.take_turn(&request.key, request.reaper, now)) } else { None };
     let millis = |time: Duration| time.as_nanos().div_ceil(1_000_000) as u64;
     RenewalResponse {
         left_ms: millis(left),
