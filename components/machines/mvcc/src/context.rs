@@ -108,6 +108,7 @@ impl<'a> Context<'a> {
     /// Checks that a request may write. Only a replicator names an epoch. Call it under the latches, after the sync.
     #[inline]
     pub(crate) fn check_writer(self, epoch: u64) -> Result<(), Stop> {
+        assert!(self.memory.is_synced(), "a write is checked against a role that the tenure has not synced (T10, M8)");
         if self.mvcc.role().writer() == epoch { Ok(()) } else { self.check_other_writer(epoch) }
     }
 

@@ -28,6 +28,7 @@ pub struct HistorySize(BTreeMap<Timestamp, u64>);
 impl HistorySize {
     /// Counts a version that is garbage from `until` on. That is rounded up, at most to the GC safe point.
     pub(crate) fn count(&mut self, until: Timestamp, bytes: u64, safe_point: Timestamp) {
+        assert!(until <= safe_point, "a GC pass has measured a version above its safe point");
         let age = safe_point.0 - until.0;
         let dropped_bits = (u64::BITS - age.leading_zeros()).saturating_sub(AGE_BITS);
         self.add([HistoryPart { until_ts: safe_point.0 - (age >> dropped_bits << dropped_bits), bytes }]);

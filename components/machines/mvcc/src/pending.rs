@@ -68,6 +68,7 @@ impl Pending {
         least: Timestamp,
         [first, last]: [Bytes; 2],
     ) -> (Timestamp, PendingGuard) {
+        assert!(first <= last, "the rows of a pending write are out of order, so a watch would miss it (W3)");
         let shard = Arc::clone(&self.shards[(start_ts.0 ^ start_ts.physical_ms()) as usize % SHARDS]);
         let mut slots = shard.0.lock();
         // Under the mutex: a close that misses this entry has raised the floor by now.

@@ -228,6 +228,7 @@ impl Mvcc {
         let view = std::mem::take(&mut progress.view);
         let mut evaluated = command(Context { mvcc: self, memory, turn, view: &view }, progress);
         if let Ok(Step::Write(batch, answer)) = &mut evaluated {
+            assert!(memory.replica.is_none(), "a follower has evaluated a write (V9)");
             // A request may still fail after an earlier batch, and the store must then know that the batch had an
             // effect (T1).
             let keep = if answer.is_some() { keep } else { Keep::None };

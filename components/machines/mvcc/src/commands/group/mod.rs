@@ -195,6 +195,10 @@ impl Group {
 
     /// Each answer waits for the batch, also that of a command without writes: it may show an earlier command's value.
     fn write(&mut self, context: Context<'_>, request: &GroupRequest, effects: Effects) -> Evaluated<GroupResponse> {
+        assert!(
+            effects.is_empty() || matches!(self.stage, Stage::Run(_)),
+            "a group writes before the TSO has given its commit timestamps (N3)"
+        );
         let grows = effects.iter().any(|(place, _, effect)| needs_room(&request.commands[*place], effect));
         let mut changes = Changes::new(context, if grows { Growth::Grows } else { Growth::Frees });
         let mut responses: Vec<_> = self.left.drain(..).map(Option::unwrap_or_default).collect();
