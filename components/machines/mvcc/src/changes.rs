@@ -1,4 +1,7 @@
-//! The changes of one command, as one batch. Each way to end a lock is written here once.
+//! Builds the write batch of one request. Each way to end a lock (commit, rollback, release) is written here once.
+//!
+//! A *row* is an encoded key. A *record* is a version or a rollback in the column family `write`. A record that changes
+//! no value may have a *last change*: a timestamp that lets a reader seek directly to the previous put or delete.
 
 use bytes::Bytes;
 use layer::{Mutation, ReadError, Step, WriteBatch};
@@ -12,13 +15,15 @@ use crate::limits::check_order;
 use crate::record::{Entry, Kind, Lock, Record};
 use crate::tasks::Outcome;
 
-/// A batch that grows. Nothing happens before [`write`](Self::write), so a command may drop its changes.
+/// A write batch under construction. Nothing happens before [`write`](Self::write), so a request may drop its changes.
 pub(crate) struct Changes<'a> {
     context: Context<'a>,
     batch: WriteBatch,
+    /// The rows whose locks the batch removes.
     unlocked: Vec<Bytes>,
+    /// The protocol by which the batch commits a transaction, if it commits one.
     commit: Option<CommitMode>,
-    /// What [`add`](Self::add) has counted.
+    /// The bytes of the mutations that were made through [`add`](Self::add).
     bytes: usize,
     is_full: bool,
 }
@@ -39,13 +44,14 @@ impl<'a> Changes<'a> {
         self.batch.is_empty()
     }
 
-    /// Whether a row has found no space, so that another batch must follow.
+    /// Returns whether the changes of a row did not fit into the raft entry, so that another batch must follow.
     pub(crate) fn is_full(&self) -> bool {
         self.is_full
     }
 
-    /// Makes the changes of one row. Makes none if they [fill](Self::is_full) the entry, or if it is full (T25). The
-    /// first row is always taken: the store refuses it if it is too large.
+    /// Adds the changes of one row, either all or none. If they do not fit into the raft entry, they are undone, the
+    /// batch is [full](Self::is_full), and later calls do nothing (T25). The first row is always taken: the store
+    /// refuses the batch if that row alone is too large.
     pub(crate) fn add(&mut self, change: impl FnOnce(&mut Self) -> Result<(), ReadError>) -> Result<(), ReadError> {
         if self.is_full {
             return Ok(());
@@ -70,7 +76,8 @@ impl<'a> Changes<'a> {
         self.batch.put(ColumnFamily::Lock, row.clone(), lock.encode());
     }
 
-    /// Returns a value that is short enough for its lock or version. A longer one goes into `default`.
+    /// Returns the value if it has at most `longest` bytes, so that the caller puts it into the lock or the version.
+    /// Writes a longer value into the column family `default`, and returns `None`.
     pub(crate) fn place_value(
         &mut self,
         row: &[u8],
@@ -85,15 +92,17 @@ impl<'a> Changes<'a> {
         Some(value.clone())
     }
 
+    /// Writes a version at any commit timestamp, and corrects the last changes of the row's records above it.
     pub(crate) fn put_version(&mut self, row: &[u8], commit_ts: Timestamp, record: &Record) -> Result<(), ReadError> {
-        // The check of requests does not see a timestamp that the resolver brings from another store.
+        // The commit timestamp may come from the resolver, which got it from another store. The check of incoming
+        // requests has not seen such a timestamp.
         check_order(record.start_ts.0, commit_ts.0).map_err(|reason| RequestError::Invalid { reason })?;
         let stored = key::commit(row, commit_ts);
         if !record.kind.is_data() {
             return self.put_unchanged(row, stored, Entry::Lock { start_ts: record.start_ts, last_change: None });
         }
         // Records do not arrive in the order of their timestamps, so the version may lie below the rollback of a later
-        // transaction.
+        // transaction. The last change of that rollback would make readers skip the version.
         if self.context.may_have_record_above(row, commit_ts) {
             for (stored, entry) in self.context.versions().leading_past(row, commit_ts)? {
                 self.batch.put(ColumnFamily::Write, stored, entry.with_last_change(commit_ts).encode());
@@ -103,25 +112,25 @@ impl<'a> Changes<'a> {
         Ok(())
     }
 
-    /// Writes a put or a delete that lies above all records of its row.
+    /// Writes a put or a delete. The caller guarantees that it lies above all records of its row.
     pub(crate) fn put_newest(&mut self, row: &[u8], commit_ts: Timestamp, record: &Record) {
         self.batch.put(ColumnFamily::Write, key::commit(row, commit_ts), record.encode());
     }
 
-    /// Writes a record that changes no value, with its last change.
+    /// Writes a record that changes no value. Looks up the record's last change first.
     fn put_unchanged(&mut self, row: &[u8], stored: Bytes, entry: Entry) -> Result<(), ReadError> {
         let last_change = self.context.versions().last_change(row, &stored)?;
         self.batch.put(ColumnFamily::Write, stored, entry.with_last_change(last_change).encode());
         Ok(())
     }
 
-    /// Removes a lock without a trace.
+    /// Removes a lock, and writes no record for it.
     pub(crate) fn unlock(&mut self, row: &Bytes) {
         self.batch.delete(ColumnFamily::Lock, row.clone());
         self.unlocked.push(row.clone());
     }
 
-    /// Turns a lock into a version. A pessimistic lock was never prewritten, and only goes.
+    /// Turns a lock into a version. A pessimistic lock was never prewritten, so it is only removed.
     pub(crate) fn commit(&mut self, row: &Bytes, lock: &Lock, commit_ts: Timestamp) -> Result<(), ReadError> {
         if lock.kind != Kind::Pessimistic {
             self.put_version(row, commit_ts, &lock.to_record())?;
@@ -133,7 +142,7 @@ impl<'a> Changes<'a> {
         Ok(())
     }
 
-    /// Removes a lock with its value, and keeps its transaction from locking the row again.
+    /// Removes a lock with its value, and writes a rollback record, so that the transaction cannot lock the row again.
     pub(crate) fn roll_back(&mut self, row: &Bytes, lock: &Lock) -> Result<(), ReadError> {
         if lock.to_record().has_long_value() {
             self.batch.delete(ColumnFamily::Default, key::value(row, lock.start_ts));
@@ -147,16 +156,16 @@ impl<'a> Changes<'a> {
 
     /// Writes a rollback with its last change.
     fn put_rollback(&mut self, row: &[u8], start_ts: Timestamp) -> Result<(), ReadError> {
-        // No later async lock may commit below this record: its commit may come to a leader whose release corrects no
-        // last change.
+        // Raise max_ts, so that no later async commit lands below this record. The second phase of that commit may
+        // reach a leader of an older release, which would not correct the record's last change.
         self.context.memory.raise_max_ts(start_ts.0.saturating_sub(1));
         self.put_unchanged(row, key::rollback(row, start_ts), Entry::Rollback { last_change: None })
     }
 
-    /// Keeps a transaction from ever locking a row.
+    /// Writes a rollback record for a transaction that has no lock on the row, so that its late prewrite fails.
     pub(crate) fn forbid(&mut self, row: &[u8], start_ts: Timestamp) -> Result<(), ReadError> {
-        // Another transaction's lock may commit below this record, under a leader whose release corrects no last
-        // change.
+        // Another transaction's lock may commit below this record, and a leader of an older release would not correct
+        // the last change. So the record gets none while such a lock exists.
         if self.context.lock(row)?.is_some_and(|lock| lock.kind.is_data()) {
             let entry = Entry::Rollback { last_change: None };
             self.batch.put(ColumnFamily::Write, key::rollback(row, start_ts), entry.encode());
@@ -165,7 +174,7 @@ impl<'a> Changes<'a> {
         self.put_rollback(row, start_ts)
     }
 
-    /// Ends a lock as its transaction has ended.
+    /// Commits a lock or rolls it back, according to the outcome of its transaction.
     pub(crate) fn resolve(&mut self, row: &Bytes, lock: &Lock, outcome: Outcome) -> Result<(), ReadError> {
         match outcome {
             Outcome::Committed(commit_ts) => self.commit(row, lock, commit_ts),
@@ -173,17 +182,18 @@ impl<'a> Changes<'a> {
         }
     }
 
-    /// The batch decides a transaction.
+    /// Notes that this batch commits a transaction, and by which protocol. The metrics count it at the write.
     pub(crate) fn count(&mut self, mode: CommitMode) {
         self.commit = Some(mode);
     }
 
-    /// The step that applies the changes, and then answers.
+    /// Returns the step that applies the changes, and then answers.
     pub(crate) fn answer<R>(self, answer: R) -> Step<R> {
         self.write(Some(answer))
     }
 
-    /// The step that applies the changes. Wakes the waiters of the locks that go.
+    /// Returns the step that applies the changes, and wakes the requests that wait for the removed locks. Without an
+    /// answer, the request is evaluated again after the write.
     pub(crate) fn write<R>(mut self, answer: Option<R>) -> Step<R> {
         let Context { mvcc, memory, turn, .. } = self.context;
         self.unlocked.iter().for_each(|row| memory.waiters.wake(row, turn.now()));
@@ -194,7 +204,8 @@ impl<'a> Changes<'a> {
             && self.commit != Some(CommitMode::OnePhase)
             && self.unlocked.iter().any(|row| !memory.locks.is_unstored(row))
         {
-            // The stored locks bound the number of such batches (T8). A full disk does not stop new locks in memory.
+            // A batch that removes a stored lock may pass a full disk, because the number of stored locks bounds such
+            // batches (T8). Locks in memory give no such bound: a full disk does not stop new ones.
             self.batch.growth = Growth::Ends;
         }
         Step::Write(self.batch, answer)

@@ -1,4 +1,9 @@
-//! What every command has at hand during an evaluation, and the checks that many commands share.
+//! What the code of every request has at hand during an evaluation, and the checks that many requests share.
+//!
+//! A *tenure* is one peer's leadership of a range in one term. Its *sync* gets a timestamp and the safe points from the
+//! TSO. A *task* is work that the store does for a request, because it needs the TSO or another region. The *epoch*
+//! here is not the region's: it numbers the cluster's role (primary or standby), and the replicator that writes to a
+//! standby.
 
 use std::time::Duration;
 
@@ -18,16 +23,17 @@ use crate::tasks::{LayerTask, Outcome, Resolve};
 use crate::tenure::Memory;
 use crate::versions::Versions;
 
-/// How long a request waits for a task before it looks again, and repeats a task that has failed.
+/// How long a request waits for a task before it is evaluated again. If the task has failed, the request then queues it
+/// again.
 pub(crate) const TASK_PAUSE: Duration = Duration::from_millis(200);
 
-/// Why a command ends before its own step.
+/// Why the evaluation of a request ends early.
 pub(crate) enum Stop {
     /// The data cannot be read, or the answer is too large.
     Read(ReadError),
-    /// The command answers with this error, and writes nothing.
+    /// The request is answered with this error, and writes nothing.
     Key(Box<KeyError>),
-    /// The command waits for a task.
+    /// The request waits for a task.
     Task,
 }
 
@@ -49,15 +55,19 @@ impl From<KeyError> for Stop {
     }
 }
 
-/// The result of a command's evaluation.
+/// The result of a request's evaluation.
 pub(crate) type Evaluated<R> = Result<Step<R>, Stop>;
 
-/// The store's layer, the tenure, the turn, and the request's view of the locks.
+/// The surroundings of one evaluation.
 #[derive(Clone, Copy)]
 pub(crate) struct Context<'a> {
+    /// The state that all regions of the store share.
     pub(crate) mvcc: &'a Mvcc,
+    /// The memory of the region's tenure.
     pub(crate) memory: &'a Memory,
+    /// The store's side of this evaluation: the snapshot, the time, and the request's waker.
     pub(crate) turn: &'a Turn<'a>,
+    /// What the request knows of the locks beside its snapshot.
     pub(crate) view: &'a LockView,
 }
 
@@ -66,21 +76,22 @@ impl<'a> Context<'a> {
         Versions(self.turn)
     }
 
-    /// Waits for the tenure's first answer of the oracle (T10).
+    /// Makes the request wait until the tenure's first sync has ended. Before that, max_ts does not cover the reads at
+    /// earlier leaders, and the safe points may be stale (T10).
     pub(crate) fn await_sync(self) -> Result<(), Stop> {
         if self.memory.is_synced() { Ok(()) } else { Err(self.sync_again()) }
     }
 
-    /// Waits for another answer of the oracle.
+    /// Starts another sync, and returns the `Stop` that makes the request wait for it.
     pub(crate) fn sync_again(self) -> Stop {
         self.memory.sync(self.mvcc, self.turn.waker());
         Stop::Task
     }
 
-    /// Checks that the snapshot has all versions for a read at a timestamp (T18). `is_kept` says whether the
-    /// history point counts for all its keys (E15).
+    /// Checks that GC has removed no version that a read at `at` needs (T18). `is_kept` says that all keys of the read
+    /// are etcd's keys, whose versions stay until etcd's compaction (E15).
     pub(crate) fn check_read(self, at: Timestamp, is_kept: bool) -> Result<(), Stop> {
-        // A continued read has passed this check on the same snapshot.
+        // A later slice of a long read has passed this check already, on the same snapshot.
         if !at.is_finite() || self.turn.is_long() {
             return Ok(());
         }
@@ -93,19 +104,21 @@ impl<'a> Context<'a> {
         Ok(())
     }
 
-    /// Checks that a transaction may take a new lock. At or below the safe point, its rollback may be collected (T18).
+    /// Checks that a transaction may take a new lock. A transaction at or below the txn safe point may not, because GC
+    /// may have removed its rollback record (T18).
     pub(crate) fn check_new_lock(self, start_ts: Timestamp, epoch: u64) -> Result<(), Stop> {
         self.check_writer(epoch)?;
         let safe_point = self.mvcc.safe_points().txn;
         if start_ts <= safe_point { Err(self.too_old(start_ts, safe_point)) } else { Ok(()) }
     }
 
-    /// Waits until the store knows this epoch, or a later one.
+    /// Makes the request wait until the store knows this epoch, or a later one.
     pub(crate) fn await_epoch(self, epoch: u64) -> Result<(), Stop> {
         if self.mvcc.role().epoch() >= epoch { Ok(()) } else { Err(self.sync_again()) }
     }
 
-    /// Checks that a request may write. Only a replicator names an epoch. Call it under the latches, after the sync.
+    /// Checks that the cluster's role lets a request write. A primary takes the epoch 0, which all clients send. A
+    /// standby takes only the epoch of its present replicator (M8). Call this under the latches, after the sync.
     #[inline]
     pub(crate) fn check_writer(self, epoch: u64) -> Result<(), Stop> {
         assert!(self.memory.is_synced(), "a write is checked against a role that the tenure has not synced (T10, M8)");
@@ -124,7 +137,8 @@ impl<'a> Context<'a> {
         Err(abort("another replicator or a change of the role has ended the epoch of this replicator").into())
     }
 
-    /// Whether the advisory range lock of another owner forbids a new write of a latched plain key (A2).
+    /// Returns whether another owner's advisory range lock forbids a new write of this plain key (A2). The caller must
+    /// hold the key's latch.
     pub(crate) fn is_range_locked(self, key: &[u8], owner: u64) -> bool {
         self.memory.range_locks.refuses(key, owner, self.turn.now())
     }
@@ -138,14 +152,16 @@ impl<'a> Context<'a> {
         abort(text).into()
     }
 
-    /// Keeps the versions of a long transaction (T19).
+    /// Notes that a transaction is still active, so that the store holds the GC safe point back for it (T19).
+    /// Background calls do not count.
     pub(crate) fn note_used(self, start_ts: Timestamp) {
         if !self.turn.is_background() {
             self.mvcc.note_used(start_ts);
         }
     }
 
-    /// A responder that wakes this request with its answer. Its caller must hold no lock.
+    /// Returns a responder for a task, and the receiver of the task's result. A result wakes this request, which may
+    /// then run on the responding thread. So that thread must hold no mutex when it responds.
     pub(crate) fn ask<T: Send + 'static>(self) -> (Responder<Option<T>>, oneshot::Receiver<T>) {
         let (sender, receiver) = oneshot::channel();
         let waker = self.turn.waker();
@@ -159,8 +175,8 @@ impl<'a> Context<'a> {
         (Responder::new(deliver), receiver)
     }
 
-    /// The outcome of a transaction, after the store's resolver has ended it at its primary key (T14). `asked` is the
-    /// request's question.
+    /// Has the store's resolver end a transaction at its primary key, and returns the outcome (T14). Returns
+    /// `Stop::Task` until the outcome has come. `asked` keeps the open task between two evaluations.
     pub(crate) fn resolved(
         self,
         asked: &mut Option<oneshot::Receiver<Outcome>>,

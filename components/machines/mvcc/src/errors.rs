@@ -1,4 +1,4 @@
-//! The errors about keys, as clients expect them. Some clients look for words in the texts.
+//! Builds TiKV's `KeyError` messages in the form that clients expect. Some clients look for words in the texts.
 
 use bytes::Bytes;
 use proto::kvrpcpb::write_conflict::Reason;
@@ -8,14 +8,16 @@ use types::range::HexKey;
 
 use crate::record::{Kind, Lock};
 
-/// Most bytes of the secondary keys that come with a lock in a list or an error, which may have many locks. Each key
-/// counts 4 bytes more.
+/// The most bytes of secondary keys that are sent with one lock in a list or an error, because such an answer may have
+/// many locks. Each key counts 4 bytes more, for its encoding.
 const MAX_LISTED_SECONDARY_BYTES: usize = 256 << 10;
 
-/// Why a transaction gets no lock after its rollback. Released clients look for the first word.
+/// The reason in the refusal of a lock request that comes after its transaction's rollback. Released clients look for
+/// the first word.
 pub(crate) const LOCK_ROLLED_BACK: &str = "PessimisticLockRolledBack, the transaction is rolled back";
 
-/// A lock as clients see it. A long list of secondary keys is left out: clients take that list from `CheckTxnStatus`.
+/// Returns a lock as clients see it. A long list of secondary keys is left out: clients take that list from
+/// `CheckTxnStatus`.
 pub(crate) fn lock_info(key: &Bytes, lock: &Lock) -> LockInfo {
     let lock_type = match lock.kind {
         Kind::Put => Op::Put,
@@ -39,7 +41,7 @@ pub(crate) fn lock_info(key: &Bytes, lock: &Lock) -> LockInfo {
     }
 }
 
-/// The memory of a lock in an answer. It is several times the lock's encoded size.
+/// Returns the memory that a lock takes in an answer. That is several times the lock's encoded size.
 pub(crate) fn lock_bytes(lock: &LockInfo) -> usize {
     size_of::<LockInfo>() + size_of_val(&lock.secondaries[..]) + prost::Message::encoded_len(lock)
 }
@@ -48,7 +50,7 @@ pub(crate) fn locked(key: &Bytes, lock: &Lock) -> KeyError {
     KeyError { locked: Some(Box::new(lock_info(key, lock))), ..KeyError::default() }
 }
 
-/// A final error.
+/// Returns an error after which the client must not retry.
 pub(crate) fn abort(text: impl Into<String>) -> KeyError {
     KeyError { abort: text.into(), ..KeyError::default() }
 }
@@ -81,7 +83,8 @@ pub(crate) fn conflict(
     KeyError { conflict: Some(conflict), retryable, ..KeyError::default() }
 }
 
-/// Turns the error about a lock into a write conflict, for a client that may not resolve the lock (J10).
+/// Turns the error about a lock into a write conflict. This is for a client whose access rights do not let it resolve
+/// the lock (J10).
 pub fn turn_into_conflict(error: &mut KeyError) {
     if let Some(lock) = error.locked.take() {
         let write = ConflictingWrite { start_ts: Timestamp(lock.lock_version), commit_ts: Timestamp::ZERO };
@@ -89,7 +92,8 @@ pub fn turn_into_conflict(error: &mut KeyError) {
     }
 }
 
-/// The refusal by an advisory range lock: a conflict with transaction 0 (A2).
+/// Returns the error for a write that an advisory range lock refuses. Clients see a write conflict with the transaction
+/// 0 (A2).
 pub(crate) fn range_locked(key: &Bytes, primary: &Bytes, start_ts: Timestamp) -> KeyError {
     let write = ConflictingWrite { start_ts: Timestamp::ZERO, commit_ts: Timestamp::ZERO };
     conflict(key, primary, start_ts, write, Reason::Optimistic)
@@ -106,7 +110,7 @@ pub(crate) fn txn_not_found(primary: &Bytes, start_ts: Timestamp) -> KeyError {
     }
 }
 
-/// A commit of a transaction that is rolled back, or has never locked the key.
+/// Returns the error for the commit of a transaction that is rolled back, or has never locked the key.
 pub(crate) fn lock_not_found(key: &Bytes, start_ts: Timestamp) -> KeyError {
     let retryable = format!(
         "TxnLockNotFound: transaction {start_ts} has no lock at key {}; run the transaction again",

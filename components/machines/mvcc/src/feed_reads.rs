@@ -1,4 +1,10 @@
-//! What the reads of watches share: which locks hold the resolved timestamp (W4), and a version as a change.
+//! Helpers for the two requests by which a watch (a change feed) reads, `Changes` and `Poll`. They compute the resolved
+//! ts from the locks (W4), and turn a version into a change event.
+//!
+//! A range is *closed* at a timestamp when each write that commits at or below it is present, as a version or as a
+//! lock. The resolved ts is the closed timestamp, lowered by the locks that may still commit at or below it. Such a
+//! lock is a *holder*. A watch *pushes* a long transaction: it raises the `min_commit_ts` of the primary lock, and
+//! names the new value in its requests, so that it counts for the secondary locks too.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -21,8 +27,9 @@ pub const MAX_PUSHED: usize = 4096;
 /// The largest `max_bytes` of a request. A larger one counts as this.
 pub const MAX_PAGE_BYTES: usize = 4 << 20;
 
-/// The largest timestamp at which a lock cannot commit (W4). `None` if the lock holds nothing: its data must still pass
-/// a prewrite. `pushed` is sorted by the start timestamps.
+/// Returns the highest resolved ts that a lock allows: the largest timestamp at which it cannot commit (W4). Returns
+/// `None` for a lock without a put or a delete, because any data must still pass a prewrite, which commits above the
+/// closed timestamp. `pushed` is sorted by the start timestamps.
 pub(crate) fn holds_at(lock: &Lock, pushed: &[Pushed]) -> Option<Timestamp> {
     let from = pushed.partition_point(|pushed| pushed.start_ts < lock.start_ts.0);
     let mut of_start = pushed[from..].iter().take_while(|pushed| pushed.start_ts == lock.start_ts.0);
@@ -35,14 +42,14 @@ pub(crate) fn holds_at(lock: &Lock, pushed: &[Pushed]) -> Option<Timestamp> {
     holds.then(|| lock.start_ts.max(Timestamp(min_commit_ts.saturating_sub(1))))
 }
 
-/// The bytes that a change counts for in a page.
+/// Returns the bytes that a change counts for in the size of an answer.
 pub fn change_bytes(change: &Change) -> usize {
     let length = |value: &Option<Bytes>| value.as_ref().map_or(0, Bytes::len);
     size_of::<Change>() + change.key.len() + length(&change.value) + length(&change.previous_value)
 }
 
 impl Version {
-    /// The change without its values.
+    /// Returns this version as a change event, without its value and the previous value.
     pub(crate) fn bare_change(&self, row: &[u8]) -> Result<Change, ReadError> {
         let start_ts = self.record.start_ts.0;
         Ok(Change { key: plain(row)?, start_ts, commit_ts: self.commit_ts.0, ..Change::default() })
@@ -50,14 +57,16 @@ impl Version {
 }
 
 impl Versions<'_> {
-    /// The put or delete with this commit timestamp. A range delete may have removed it (W16).
+    /// Returns the put or delete with exactly this commit timestamp. It may be missing, because a range delete may have
+    /// removed it (W16).
     pub(crate) fn at(self, row: &[u8], commit_ts: Timestamp) -> Result<Option<Version>, ReadError> {
         let Some(stored) = self.0.get(ColumnFamily::Write, &key::commit(row, commit_ts))? else { return Ok(None) };
         let record = Record::decode(&stored)?;
         Ok(record.kind.is_data().then_some(Version { commit_ts, record }))
     }
 
-    /// A put or a delete with its value, and on request with the value that it has replaced.
+    /// Returns a put or a delete as a change event with its value. With `wants_previous`, the event also has the value
+    /// that it has replaced.
     pub(crate) fn change(self, row: &[u8], version: Version, wants_previous: bool) -> Result<Change, ReadError> {
         let mut change = version.bare_change(row)?;
         let before = Timestamp(version.commit_ts.0.saturating_sub(1));
@@ -73,11 +82,11 @@ impl Versions<'_> {
     }
 }
 
-/// The oldest of the locks that hold a closed timestamp back: one for each transaction.
+/// Collects the oldest of the locks that keep the resolved ts below a closed timestamp, one for each transaction.
 pub(crate) struct Holders<'a> {
     closed: Timestamp,
     pushed: &'a [Pushed],
-    /// By the timestamp at which the lock holds, and its start timestamp.
+    /// The locks, by the resolved ts that each allows, and then by its start timestamp.
     oldest: BTreeMap<(Timestamp, Timestamp), LockInfo>,
 }
 
@@ -89,7 +98,7 @@ impl<'a> Holders<'a> {
     pub(crate) fn add(&mut self, row: &[u8], lock: &Lock) -> Result<(), ReadError> {
         let Some(at) = holds_at(lock, self.pushed).filter(|at| *at < self.closed) else { return Ok(()) };
         if let Entry::Vacant(place) = self.oldest.entry((at, lock.start_ts)) {
-            // The status check gets the secondaries from the primary key.
+            // The secondaries are left out: a status check gets them from the primary key.
             let info = LockInfo { secondaries: Vec::new(), ..lock_info(&plain(row)?, lock) };
             place.insert(info);
         }
@@ -99,7 +108,7 @@ impl<'a> Holders<'a> {
         Ok(())
     }
 
-    /// The resolved timestamp, and the locks that hold it.
+    /// Returns the resolved ts, and the oldest locks that keep it below the closed timestamp.
     pub(crate) fn finish(self) -> (Timestamp, Vec<LockInfo>) {
         let resolved = self.oldest.keys().next().map_or(self.closed, |(at, _)| *at);
         (resolved, self.oldest.into_values().collect())

@@ -10,17 +10,19 @@ use std::time::Duration;
 use proto::deadlock::WaitForEntry;
 use types::Instant;
 
-/// The longest wait for a lock, and so the life of an edge.
+/// The longest time that a request waits for a lock. An edge expires after the same time.
 pub(crate) const LONGEST_WAIT: Duration = Duration::from_secs(1);
-/// Most edges. A further wait is not noted, and its cycle is found when the client asks again.
+/// The most edges in the graph. A further wait is not noted. If it is part of a deadlock, that is found when the client
+/// repeats its request.
 const MAX_EDGES: usize = 64 << 10;
 
-/// Waiter, holder, and the hash of the key.
+/// The start timestamps of the waiter and of the lock's holder, and the hash of the key.
 type EdgeId = (u64, u64, u64);
 
 struct Edge {
     entry: WaitForEntry,
-    /// The waits with this edge. The withdrawal of one wait may arrive after the next wait's edge.
+    /// How many waits have this edge. A flag would not do: the withdrawal of one wait may arrive after the next wait
+    /// has added the same edge.
     count: usize,
     expires: Instant,
 }
@@ -37,7 +39,8 @@ fn id(entry: &WaitForEntry) -> EdgeId {
 }
 
 impl Graph {
-    /// Adds an edge, or returns the cycle that it would close: from the holder's wait to the edge itself.
+    /// Adds an edge, and returns an empty list. If the edge would close a cycle, it is not added, and the result is
+    /// that cycle: it begins with the holder's wait, and ends with the refused edge.
     pub(crate) fn add(&mut self, entry: &WaitForEntry, now: Instant) -> Vec<WaitForEntry> {
         if now >= self.next_purge {
             self.edges.retain(|_, edge| edge.expires > now);
@@ -64,7 +67,7 @@ impl Graph {
         }
     }
 
-    /// The edges by which one transaction waits for another.
+    /// Returns a chain of edges by which the transaction `from` waits for the transaction `to`, if there is one.
     fn path(&self, from: u64, to: u64, now: Instant) -> Option<Vec<&WaitForEntry>> {
         // Each transaction that was reached, with the edge that led there.
         let mut reached = BTreeMap::from([(from, None)]);

@@ -1,7 +1,8 @@
-//! Stored keys. `docs/internals/format.md` shows them byte by byte.
+//! Encodes and decodes the keys that are stored in the engine. `docs/internals/format.md` shows them byte by byte.
 //!
-//! A *row* is a plain key in TiKV's memcomparable form. Rows sort like their plain keys, and no row is a prefix of
-//! another. Clients decode the borders of regions, so the form is not ours to choose.
+//! A *plain key* is a key as the client knows it. A *row* is a plain key in TiKV's memcomparable form. Rows sort like
+//! their plain keys, and no row is a prefix of another. Clients decode the borders of regions, so we cannot choose
+//! another form.
 //!
 //! | column family | key | value |
 //! |---|---|---|
@@ -10,19 +11,21 @@
 //! | `write` | row, !start timestamp, `01` | a rollback |
 //! | `default` | row, !start timestamp | a long value |
 //!
-//! Timestamps are inverted, so the newest version of a row comes first. A rollback and a version never share a key.
+//! `!` means that the bits of the timestamp are inverted, so the newest version of a row comes first. The last byte
+//! makes sure that a rollback and a version never share a key.
 
 use bytes::Bytes;
 use engine::state::VERSION_BYTES;
 use proto::txn::CommandRequest;
 use types::{KeyRange, Timestamp, successor};
 
-/// Bytes of a plain key in one group.
+/// The encoding cuts a plain key into groups of this many bytes.
 const GROUP: usize = 8;
-/// The marker behind a full group. Each missing byte lowers it by one.
+/// The marker byte that follows a full group. The marker of the last group is lower, by the number of padding bytes.
 const MARKER: u8 = 0xFF;
 
-/// The row of a plain key: groups of eight bytes, the last one filled up with zeros, each with a marker behind it.
+/// Returns the row of a plain key: groups of eight bytes, each followed by a marker. The last group is padded with
+/// zeros.
 pub fn encode(key: &[u8]) -> Bytes {
     let mut row = Vec::with_capacity((key.len() / GROUP + 1) * (GROUP + 1));
     let (groups, rest) = key.as_chunks::<GROUP>();
@@ -37,7 +40,7 @@ pub fn encode(key: &[u8]) -> Bytes {
     row.into()
 }
 
-/// The row with which a stored key begins.
+/// Returns the row with which a stored key begins, or `None` if it begins with no valid row.
 pub fn row(stored_key: &[u8]) -> Option<&[u8]> {
     let groups = stored_key.as_chunks::<{ GROUP + 1 }>().0;
     let last = groups.iter().position(|group| group[GROUP] != MARKER)?;
@@ -45,7 +48,7 @@ pub fn row(stored_key: &[u8]) -> Option<&[u8]> {
     groups[last][length..GROUP].iter().all(|byte| *byte == 0).then(|| &stored_key[..(last + 1) * (GROUP + 1)])
 }
 
-/// The plain key of a row; `None` unless the bytes are exactly one row.
+/// Returns the plain key of a row, or `None` unless the bytes are exactly one row.
 pub fn decode(bytes: &[u8]) -> Option<Bytes> {
     let row = row(bytes).filter(|row| row.len() == bytes.len())?;
     let mut key = Vec::with_capacity(row.len());
@@ -55,12 +58,12 @@ pub fn decode(bytes: &[u8]) -> Option<Bytes> {
     Some(key.into())
 }
 
-/// The rows of a range of plain keys. An empty end stays empty.
+/// Returns the range of rows for a range of plain keys. An empty end means "unbounded", and stays empty.
 pub fn encode_range(start: &[u8], end: &[u8]) -> KeyRange {
     KeyRange { start: encode(start), end: if end.is_empty() { Bytes::new() } else { encode(end) } }
 }
 
-/// The smallest range with all rows that a command names; `None` if it names none.
+/// Returns the smallest range with all rows that a call of a stored procedure names, or `None` if it names none.
 pub fn span(command: &CommandRequest) -> Option<KeyRange> {
     let start = command.keys.iter().chain(command.ranges.iter().map(|range| &range.start_key)).min()?;
     let ends = command.ranges.iter().map(|range| range.end_key.clone());
@@ -68,44 +71,44 @@ pub fn span(command: &CommandRequest) -> Option<KeyRange> {
     Some(encode_range(start, &ends.max_by_key(|end| (end.is_empty(), end.clone()))?))
 }
 
-/// The key of a version in `write`.
+/// Returns the key of a version in the column family `write`.
 pub fn commit(row: &[u8], commit_ts: Timestamp) -> Bytes {
     [row, &(!commit_ts.0).to_be_bytes(), &[0]].concat().into()
 }
 
-/// The key of a rollback in `write`.
+/// Returns the key of a rollback record in the column family `write`.
 pub fn rollback(row: &[u8], start_ts: Timestamp) -> Bytes {
     [row, &(!start_ts.0).to_be_bytes(), &[1]].concat().into()
 }
 
-/// The key of a long value in `default`.
+/// Returns the key of a long value in the column family `default`.
 pub fn value(row: &[u8], start_ts: Timestamp) -> Bytes {
     [row, &(!start_ts.0).to_be_bytes()].concat().into()
 }
 
-/// Whether a stored key is that of [`value`].
+/// Returns whether `stored` is the key that [`value`] makes of this row and timestamp.
 pub(crate) fn is_value(stored: &[u8], row: &[u8], start_ts: Timestamp) -> bool {
     stored.strip_prefix(row) == Some(&(!start_ts.0).to_be_bytes())
 }
 
-/// The parts of a key in `write`: the row, the timestamp, and whether the key is a rollback's.
+/// Splits a key of the column family `write` into the row, the timestamp, and whether it is the key of a rollback.
 pub fn version(write_key: &[u8]) -> Option<(&[u8], Timestamp, bool)> {
     let (row, [timestamp @ .., kind]) = write_key.split_last_chunk::<VERSION_BYTES>()?;
     (*kind <= 1).then(|| (row, Timestamp(!u64::from_be_bytes(*timestamp)), *kind == 1))
 }
 
-/// A key behind all stored keys of a row, and before the next row.
+/// Returns a key that sorts after all stored keys of a row, and before the next row.
 pub(crate) fn behind(row: &[u8]) -> Bytes {
     [row, &[0xFF; VERSION_BYTES]].concat().into()
 }
 
-/// Those of some sorted items whose rows lie in a range.
+/// Returns the items whose rows lie in a range. The items must be sorted by row.
 pub(crate) fn within<'a, T>(items: &'a [T], range: &KeyRange, row: impl Fn(&T) -> &Bytes) -> &'a [T] {
     let items = &items[items.partition_point(|item| *row(item) < range.start)..];
     &items[..items.partition_point(|item| range.contains(row(item)))]
 }
 
-/// The hash by which clients recognise the plain key of a deadlock.
+/// Returns the hash of a plain key, by which clients recognise the key in a deadlock error.
 pub fn hash(key: &[u8]) -> u64 {
     farmhash::fingerprint64(key)
 }

@@ -4,11 +4,30 @@
 //! timestamp. A *prewrite* puts a lock with the new value on each key, and each lock names the transaction's *primary*
 //! key. The commit of the primary's lock decides the transaction; anyone may then resolve the other locks. With *async
 //! commit* the presence of all locks decides. With *one-phase commit* one request writes the versions at once.
-//! `docs/internals/design/transactions.md` has the rules T9 to T26. Scans skip known ranges of deleted keys, and
-//! counts add up known sums, by G1 to G6 in `docs/internals/design/scans.md`.
-//! The store's side of watches has the rules of `docs/internals/design/journal.md`.
-//! Groups of commands and advisory range locks have the rules of `docs/internals/design/contention.md`.
-//! Followers serve reads too, by V9 to V12 in `docs/internals/design/replica-reads.md`.
+//!
+//! For example, a transaction with the start timestamp 10 prewrites the key `a`, and commits it at 12. A read at 11
+//! that comes between these steps gets the lock as an error, and must ask the primary key for the outcome. After the
+//! commit, a read at 11 gets the old value, and a read at 12 the new one. Without the lock, a reader could see half of
+//! a transaction that spans two regions.
+//!
+//! Words of this crate:
+//! - A *plain key* is a key as the client knows it. Its *row* is its memcomparable encoding, with which all stored keys
+//!   of that key begin. Latches are taken on rows.
+//! - A *record* is an entry of the column family `write`: a committed version, or a rollback.
+//! - A *tenure* is one peer's leadership of one range in one raft term. What a leader keeps in memory ends with it.
+//! - The *oracle* is the timestamp oracle (TSO). A *sync* is a tenure's request for a timestamp and the safe points.
+//! - A request first *declares* its rows. The store then takes latches or waits for writers, takes a snapshot, and lets
+//!   this crate *evaluate* the request. A long read is evaluated in several *slices* on one snapshot.
+//! - A *command* is the code for one kind of request. But the request `Command` is a call of a stored procedure, and a
+//!   *group* is a group commit of such calls.
+//!
+//! Comments cite the rules of these pages in `docs/internals/design`:
+//! - `transactions.md`: reads, commits and locks (T9 to T16, T25). `locks.md`: locks in memory (T28 to T31).
+//! - `old-versions.md`: the TSO, safe points and GC (T17 to T20). `txn-client.md`: our client (T22 to T24).
+//! - `scans.md`: scans skip known ranges of deleted keys, and counts add up cached counts (G1 to G6).
+//! - `journal.md`: the store's side of watches (W).
+//! - `contention.md`: group commit (N1 to N7). `range-locks.md`: advisory range locks (A1 to A4).
+//! - `replica-reads.md`: reads at followers (V9 to V12).
 //!
 //! Invariants:
 //! - A key never has both a version and a rollback of one transaction, and a decided transaction takes no new lock.
@@ -17,11 +36,11 @@
 //! - A pessimistic lock may be lost with its tenure. Its transaction then commits only if the key has not changed (T30,
 //!   T31).
 //! - Every request may arrive late. All but `Command` and `Group` may be repeated (N5).
-//! - A request that answers with an error about a key writes nothing for the transaction that asked, unless it is
-//!   served in several batches, and an earlier one is written (T25).
+//! - A request that answers with an error about a key writes nothing for the transaction that asked. The exception is a
+//!   request that is served in several batches, of which an earlier one is written already (T25).
 //!
-//! This crate must never know the store or raft, and never waits. For the oracle and for other regions it queues
-//! [`LayerTask`]s.
+//! This crate must never know the store or raft, and never blocks. When it needs the TSO or another region, it queues a
+//! [`LayerTask`], which the store runs.
 //!
 //! Reading order: [`key`], [`record`], [`history`], `message`, `versions`, `feed_reads`, `tasks`, `lock_map`,
 //! `lock_table`, `gaps`, `pending`, `journal`, `state`, `poll`, `graph`, `waiters`, `replica`, `tenure`, `lock_view`,

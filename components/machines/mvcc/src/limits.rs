@@ -1,4 +1,7 @@
-//! The bounds of requests. A request beyond them gets a final error that names the bound.
+//! The size limits of requests, and the checks that need no data. A request that fails them gets an error that names
+//! the limit, and that clients do not retry.
+//!
+//! A *command* here is a call of a stored procedure, and a *group* is a group commit of such calls.
 
 use bytes::Bytes;
 use proto::kvrpcpb::{Mutation, Op, PessimisticLockWakeUpMode};
@@ -10,36 +13,37 @@ use crate::feed_reads::MAX_PUSHED;
 use crate::message::Request;
 use crate::range_locks::MAX_LOCKED_RANGES;
 
-/// The longest plain key.
+/// The most bytes of a key, before its encoding.
 pub const MAX_KEY_BYTES: usize = 8 << 10;
-/// The largest value. An entry of the log has space for it beside the longest key and its lock.
+/// The most bytes of a value. A raft entry has space for such a value beside the longest key and its lock.
 pub const MAX_VALUE_BYTES: usize = MAX_ENTRY_BYTES - (128 << 10);
-/// Most keys in a prewrite, a commit or a request for pessimistic locks. These latch and read all of their keys at
-/// once. client-java sends 32,768 keys. client-rust locks all keys of a region at once, and TiKV takes as many as fit
-/// into one entry.
+/// The most keys in a prewrite, a commit or a request for pessimistic locks. These requests latch and read all their
+/// keys at once. The limit must be high: client-java sends 32,768 keys, client-rust locks all keys of a region in one
+/// request, and TiKV accepts as many as fit into one entry.
 pub const MAX_KEYS_PER_WRITE: usize = 256 << 10;
-/// Most keys in a request that is served part by part (T25). client-rust rolls all keys of a region back at once.
+/// The most keys in a request that latches its keys part by part, such as a rollback (T25). client-rust rolls back all
+/// keys of a region in one request.
 const MAX_KEYS_IN_PARTS: usize = 4 << 20;
-/// Most bytes of the copies of the primary key in the locks of one request.
+/// The most bytes that the copies of the primary key may take in all locks of one request.
 const MAX_PRIMARY_COPY_BYTES: usize = 128 << 20;
 
-/// Most bytes of the other keys in the primary's lock of an async commit. client-rust names all keys of its
+/// The most bytes of secondary keys in the primary lock of an async commit. client-rust names all keys of its
 /// transaction, and cannot fall back to two phases. So the lock may be as large as a value.
 const MAX_SECONDARY_BYTES: usize = MAX_VALUE_BYTES;
 
-/// Most commands in a group: one question to the oracle has so many timestamps.
+/// The most commands in a group. Each needs a commit timestamp, and one TSO request gets at most this many.
 pub const MAX_GROUP_COMMANDS: usize = 1024;
-/// Most rows that a command names, writes, or finds in one range.
+/// The most keys that a command may name, write, or find in one range.
 pub(crate) const MAX_COMMAND_ROWS: usize = 1024;
-/// The largest command.
+/// The most bytes of an encoded command.
 const MAX_COMMAND_BYTES: usize = 2 << 20;
 
-/// The size of a command.
+/// Returns the encoded size of a command.
 pub fn command_bytes(command: &CommandRequest) -> usize {
     prost::Message::encoded_len(command)
 }
 
-/// Whether a group may run a command. Another one must run as a transaction.
+/// Returns whether a command is valid and small enough for a group. If it is not, its caller must run a transaction.
 pub fn fits_group(command: &CommandRequest) -> bool {
     Timestamp(command.start_ts).is_finite()
         && command_bytes(command) <= MAX_COMMAND_BYTES
@@ -112,7 +116,7 @@ pub(crate) fn check(request: &Request) -> Result<(), String> {
             check_start(check.lock_ts, check.is_txn_file).and_then(|()| check_key(&check.primary_key))
         }
         Request::DeleteRange(delete) => {
-            // A bound may be the successor of the longest key.
+            // A bound may be the successor of the longest key, which has one zero byte more.
             [&delete.start_key, &delete.end_key]
                 .into_iter()
                 .try_for_each(|bound| check_key(bound.strip_suffix(&[0]).unwrap_or(bound)))
@@ -162,7 +166,7 @@ fn check_commit(start_ts: u64, commit_ts: u64) -> Result<(), String> {
     check_order(start_ts, commit_ts).and_then(|()| check_finite(commit_ts))
 }
 
-/// Checks that a commit lies above its start.
+/// Checks that a commit timestamp lies above its start timestamp.
 pub(crate) fn check_order(start_ts: u64, commit_ts: u64) -> Result<(), String> {
     if commit_ts <= start_ts {
         return Err(format!("the commit timestamp {commit_ts} is not above the start timestamp {start_ts}"));
@@ -183,7 +187,7 @@ fn check_keys<'a>(mut keys: impl ExactSizeIterator<Item = &'a Bytes>, most: usiz
     keys.try_for_each(|key| check_key(key))
 }
 
-/// Each lock has a copy of the primary key.
+/// Checks the space that the primary key will take, because each new lock has a copy of it.
 fn check_locks(mutations: &[Mutation], primary: &[u8]) -> Result<(), String> {
     check_size(
         "bytes of locks in one request",

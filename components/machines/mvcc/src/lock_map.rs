@@ -1,4 +1,8 @@
-//! Locks by row in a leader's memory, with a bound for the region and one for its store.
+//! A map from rows (encoded keys) to locks in a leader's memory, with one memory limit for the region and one for the
+//! whole store.
+//!
+//! Each leader has two such maps. The *index* is a copy of the locks that are stored in the engine. The other map has
+//! the *unstored* locks: pessimistic locks that exist only in memory.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -8,19 +12,19 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use types::{KeyRange, Timestamp};
 
-/// The memory of an entry beside its row and its lock.
+/// The estimated memory of an entry beyond the bytes of its row and its lock.
 const ENTRY_BYTES: usize = 96;
 
 /// How much memory a store spends on locks. Each lock counts with its row, and with 96 bytes more.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LockBounds {
-    /// The index of a region's stored locks (T28). With zero no region has an index.
+    /// The most bytes of one region's index of stored locks (T28). With zero, no region has an index.
     pub region_index_bytes: usize,
-    /// The indexes of all regions.
+    /// The most bytes of the indexes of all regions together.
     pub store_index_bytes: usize,
-    /// The pessimistic locks of a region that are only in memory (T30). With zero all locks go through the log.
+    /// The most bytes of one region's in-memory pessimistic locks (T30). With zero, all locks go through the raft log.
     pub region_unstored_bytes: usize,
-    /// The same for all regions.
+    /// The most bytes of the in-memory pessimistic locks of all regions together.
     pub store_unstored_bytes: usize,
 }
 
@@ -36,18 +40,19 @@ impl Default for LockBounds {
 }
 
 impl LockBounds {
-    /// The default bounds, with or without room for pessimistic locks in memory.
+    /// Returns the default bounds, with or without room for pessimistic locks in memory.
     pub fn new(has_locks_in_memory: bool) -> Self {
         if has_locks_in_memory { Self::default() } else { Self::default().in_log() }
     }
 
-    /// The same bounds, but all pessimistic locks go through the log.
+    /// Returns these bounds without room for pessimistic locks in memory, so that all locks go through the raft log.
     pub fn in_log(self) -> Self {
         Self { region_unstored_bytes: 0, ..self }
     }
 }
 
-/// The bounds of one kind of map, and the bytes that all such maps of a store use. The default has no room.
+/// The limits for one of the two kinds of maps, and the bytes that all maps of this kind use in the store. The default
+/// allows no lock.
 #[derive(Clone, Default)]
 pub(crate) struct Budget {
     region_bytes: usize,
@@ -61,12 +66,13 @@ impl Budget {
     }
 }
 
-/// What the memory knows of a locked row.
+/// What the leader remembers of a locked row.
 #[derive(Clone)]
 pub(crate) struct LockedRow {
     /// The lock, encoded.
     pub(crate) lock: Bytes,
-    /// No record of the row in `write` lies above this timestamp (T29). `MAX` if the records are unknown.
+    /// No version or rollback of the row lies above this timestamp, so a commit at or above it need not read the row
+    /// (T29). It is `MAX` if that is unknown.
     pub(crate) newest: Timestamp,
 }
 
@@ -86,7 +92,7 @@ impl LockMap {
         self.rows.len()
     }
 
-    /// Whether the bounds allow any lock.
+    /// Returns whether the limits allow any lock.
     pub(crate) fn is_enabled(&self) -> bool {
         self.budget.region_bytes > 0
     }
@@ -105,13 +111,13 @@ impl LockMap {
         rows.into_iter().flatten()
     }
 
-    /// The bytes that the map would gain by a lock.
+    /// Returns by how many bytes the map would grow if this lock were inserted.
     pub(crate) fn growth(&self, row: &[u8], lock: &[u8]) -> usize {
         self.get(row).map_or(size(row, lock), |old| lock.len().saturating_sub(old.lock.len()))
     }
 
-    /// Whether so many more bytes stay within both bounds. Tenures that ask at the same time may pass the store's bound
-    /// together.
+    /// Returns whether the map may grow by `bytes` within both limits. Nothing is reserved, so regions that ask at the
+    /// same time may exceed the store's limit together.
     pub(crate) fn has_room(&self, bytes: usize) -> bool {
         let Budget { region_bytes, store_bytes, used } = &self.budget;
         self.bytes + bytes <= *region_bytes && used.load(Ordering::Relaxed) + bytes <= *store_bytes
@@ -124,7 +130,7 @@ impl LockMap {
         self.set_bytes(self.bytes + added - removed);
     }
 
-    /// Notes a new record of a row in `write`.
+    /// Notes that a row has got a version or a rollback at this timestamp.
     pub(crate) fn raise_newest(&mut self, row: &[u8], timestamp: Timestamp) {
         if let Some(locked) = self.rows.get_mut(row) {
             locked.newest = locked.newest.max(timestamp);
@@ -148,7 +154,7 @@ impl LockMap {
     }
 
     fn set_bytes(&mut self, bytes: usize) {
-        // The sum wraps, so one addition serves both directions.
+        // The arithmetic wraps, so this addition also subtracts when the map shrinks.
         self.budget.used.fetch_add(bytes.wrapping_sub(self.bytes), Ordering::Relaxed);
         self.bytes = bytes;
     }

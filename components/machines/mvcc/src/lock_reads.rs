@@ -1,5 +1,9 @@
-//! How a command reads locks: from the leader's in-memory lock table where that is certain, and otherwise from the
-//! snapshot (T28).
+//! How a request reads locks: from the leader's in-memory lock table where that is certain to be right, and otherwise
+//! from the snapshot (T28).
+//!
+//! A *row* is an encoded key. A *stored* lock lies in the column family `lock`, and the table's *index* has a copy of
+//! it. An *unstored* lock is a pessimistic lock that exists only in the table. A writer asks the table directly,
+//! because it holds the latches. A reader uses what it has copied from the table before its snapshot.
 
 use bytes::Bytes;
 use layer::{Cursor, ReadError};
@@ -13,7 +17,7 @@ use crate::record::Lock;
 use crate::versions::History;
 
 impl<'a> Context<'a> {
-    /// The lock of a declared row.
+    /// Returns the lock of a row. The request must have declared the row, as one that it reads or latches.
     pub(crate) fn lock(self, row: &[u8]) -> Result<Option<Lock>, ReadError> {
         let known = match &self.view.copied {
             None => self.memory.locks.lock(row),
@@ -29,12 +33,13 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// The lock of a row, if it belongs to this transaction.
+    /// Returns the lock of a row, if it belongs to the transaction with this start timestamp.
     pub(crate) fn own_lock(self, row: &[u8], start_ts: Timestamp) -> Result<Option<Lock>, ReadError> {
         Ok(self.lock(row)?.filter(|lock| lock.start_ts == start_ts))
     }
 
-    /// The locks of a part of a reader's ranges, in the order of their rows or in reverse.
+    /// Returns an iterator over the locks in a range, in the order of their rows or in reverse. The range must lie in
+    /// those that the reader has declared.
     pub(crate) fn locks(self, range: &KeyRange, is_reverse: bool) -> Result<RangeLocks<'a>, ReadError> {
         let copied = self.view.copied.as_ref();
         let stored = match copied.and_then(|copied| copied.stored.as_deref()) {
@@ -48,20 +53,22 @@ impl<'a> Context<'a> {
         Ok(RangeLocks { context: self, is_reverse, stored, next_stored: None, unstored })
     }
 
-    /// The history of a row that is about to get a lock or a version. The commit then need not read the row again
-    /// (T29).
+    /// Reads what has happened since `start_ts` to a row that is about to get a lock or a version. Also remembers the
+    /// timestamp of the row's newest record, so that the commit need not read the row again (T29).
     pub(crate) fn history_for_write(self, row: &Bytes, start_ts: Timestamp) -> Result<History, ReadError> {
         let history = self.versions().history(row, start_ts)?;
         self.view.note_newest(row, history.newest_record.unwrap_or(start_ts));
         Ok(history)
     }
 
-    /// Whether a latched row may have a record above a timestamp (T29).
+    /// Returns whether a latched row may have a version or a rollback above a timestamp. Reads nothing from the engine
+    /// (T29).
     pub(crate) fn may_have_record_above(self, row: &[u8], timestamp: Timestamp) -> bool {
         self.view.newest(row) > timestamp && self.memory.locks.newest(row) > timestamp
     }
 
-    /// Reads stored locks into the index. Returns whether the load has ended before the slice.
+    /// Reads stored locks from the snapshot into the index. Returns `true` if the load has ended, and `false` if this
+    /// slice of the work is used up and another one must follow.
     pub(crate) fn load_index(self, load: &mut Load) -> Result<bool, ReadError> {
         let mut cursor = self.versions().cursor(ColumnFamily::Lock, load.rest.clone())?;
         cursor.seek_to_first()?;
@@ -81,25 +88,27 @@ impl<'a> Context<'a> {
     }
 }
 
-/// The locks of a range, one by one.
+/// An iterator over the locks of a range. It merges the stored and the unstored ones.
 pub(crate) struct RangeLocks<'a> {
     context: Context<'a>,
     is_reverse: bool,
     stored: Stored<'a>,
-    /// A stored lock that was read, and that follows an unstored one.
+    /// A stored lock that was read already, but is not returned yet, because an unstored lock comes before it.
     next_stored: Option<(Bytes, Lock)>,
     unstored: &'a [(Bytes, Bytes)],
 }
 
+/// Where the stored locks of a range come from.
 enum Stored<'a> {
-    /// The rows that may have a lock.
+    /// The index has named the rows that may have a lock, and only these are read.
     Rows(&'a [Bytes]),
-    /// The cursor also passes the deleted locks of the range, so a move may end with `Unfinished`.
+    /// A cursor reads the column family. It also passes the tombstones of deleted locks, so a move may give up with
+    /// `Unfinished`.
     Family { cursor: Cursor<'a>, has_begun: bool },
 }
 
 impl RangeLocks<'_> {
-    /// The next row with its lock.
+    /// Returns the next row with its lock.
     pub(crate) fn next(&mut self) -> Result<Option<(Bytes, Lock)>, ReadError> {
         if self.next_stored.is_none() {
             self.next_stored = self.read_stored()?;
@@ -108,7 +117,7 @@ impl RangeLocks<'_> {
             return Ok(self.next_stored.take());
         };
         match &self.next_stored {
-            // The lock was stored between the copy and the snapshot.
+            // The lock was unstored at the copy, and was stored before the snapshot. The stored one is newer.
             Some((stored, _)) if stored == row => self.unstored = rest,
             Some((stored, _)) if (stored < row) != self.is_reverse => {}
             _ => {
@@ -144,7 +153,7 @@ impl RangeLocks<'_> {
     }
 }
 
-/// The next item, and the others.
+/// Splits the next item in the direction of the iteration from the other items.
 fn split<T>(items: &[T], is_reverse: bool) -> Option<(&T, &[T])> {
     if is_reverse { items.split_last() } else { items.split_first() }
 }

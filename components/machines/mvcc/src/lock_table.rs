@@ -1,7 +1,12 @@
-//! A leader's in-memory lock table: an index of the stored locks (T28), and the pessimistic locks that are not stored
-//! (T30).
+//! A leader's in-memory lock table. It saves most requests a read of the column family `lock`, and most pessimistic
+//! locks a raft write. It has two parts:
+//! - The *index* is a copy of the *stored* locks, which are those in the engine (T28). It is *complete* when it has all
+//!   of them. A request *loads* it from a snapshot, and the table gives it up if it grows too large.
+//! - The *unstored* locks are pessimistic locks that exist only here (T30).
 //!
-//! Commands build their batches as if all locks were stored. [`LockTable::announce`] sees each batch before its
+//! A *row* is an encoded key. The table lives for one *tenure*: the leadership of the range in one term.
+//!
+//! Requests build their batches as if all locks were stored. [`LockTable::announce`] sees each batch before its
 //! proposal, and [`LockTable::settle`] after its apply. Both run under the latches of the batch's rows.
 //!
 //! Invariants, for a row whose latch is free or whose holder has not proposed yet:
@@ -24,11 +29,11 @@ use crate::key;
 use crate::lock_map::{Budget, LockMap, LockedRow};
 use crate::record::Lock;
 
-/// After a tenure has given up its index, it serves so many requests before it loads the index again.
+/// After the table has given up its index, this many requests pass before the next load.
 pub(crate) const REQUESTS_BETWEEN_LOADS: u32 = 4096;
-/// A load fails when so many locks have ended during it.
+/// A load fails when more rows than this are unlocked while it runs, because it must remember each of them.
 const MAX_UNLOCKED_IN_LOAD: usize = 16 << 10;
-/// Most rows of ranges that a reader copies from the index. With more, it reads the family `lock`.
+/// The most locked rows that a reader of ranges copies from the index. With more, it reads the column family `lock`.
 const MAX_COPIED_ROWS: usize = 128;
 
 /// The locks of one tenure. The default has no room, so all locks are read from the engine.
@@ -38,7 +43,7 @@ pub(crate) struct LockTable(Arc<Shared>);
 #[derive(Default)]
 struct Shared {
     table: Mutex<Table>,
-    /// Lets most requests pass [`LockTable::begin_load`] without the mutex.
+    /// Whether the index is complete. This copy lets most requests pass [`LockTable::begin_load`] without the mutex.
     is_loaded: AtomicBool,
 }
 
@@ -48,18 +53,18 @@ struct Table {
     /// The entries of the index.
     stored: LockMap,
     unstored: LockMap,
-    /// The number of the newest load.
+    /// How many loads have begun. The count tells the present load from one that was given up.
     loads: u64,
     metrics: Option<Arc<TxnMetrics>>,
 }
 
 enum Index {
-    /// The index has no entries, and a load begins after so many requests.
+    /// The index has no entries. A load begins after `requests_left` further requests.
     Absent {
         requests_left: u32,
     },
-    /// The index follows the writes, and a load adds the older locks. The load's snapshot may still have the locks of
-    /// these rows.
+    /// The index follows the new writes, while a load adds the older locks. The rows in `unlocked` have lost their
+    /// locks since the load began. Its snapshot may still have these locks, so it must skip them.
     Loading {
         unlocked: BTreeSet<Bytes>,
     },
@@ -72,11 +77,11 @@ impl Default for Index {
     }
 }
 
-/// What the memory knows of a row's lock.
+/// What the table knows of a row's lock.
 pub(crate) enum Known {
     Locked(Bytes),
     Free,
-    /// Only the engine knows.
+    /// The index is not complete, so the caller must read the engine.
     Nothing,
 }
 
@@ -90,17 +95,17 @@ enum Change {
     UnlockRange(KeyRange),
 }
 
-/// Which locks of a batch may stay in memory.
+/// Which pessimistic locks of a batch may stay in memory, without a raft write.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Keep {
     None,
-    /// Those of rows that have an unstored lock already.
+    /// Only changes of locks that are unstored already.
     Changed,
-    /// New ones too.
+    /// New locks, and changes of unstored ones.
     All,
 }
 
-/// The right to load the index. If it is dropped before [`finish`](Self::finish), the tenure gives the index up.
+/// A running load of the index. If it is dropped before [`finish`](Self::finish), the table gives the index up.
 pub(crate) struct Load {
     table: LockTable,
     number: u64,
@@ -120,7 +125,7 @@ impl LockTable {
         Self(Arc::new(Shared { table: Mutex::new(table), is_loaded: AtomicBool::new(false) }))
     }
 
-    /// The lock of a row whose latch the caller holds.
+    /// Returns what is known of the lock of a row. The caller must hold the row's latch.
     pub(crate) fn lock(&self, row: &[u8]) -> Known {
         let table = self.0.table.lock();
         match table.get(row) {
@@ -130,7 +135,7 @@ impl LockTable {
         }
     }
 
-    /// A timestamp above which a latched row has no record in `write`; `MAX` if none is known (T29).
+    /// Returns a timestamp above which a latched row has no version or rollback, or `MAX` if none is known (T29).
     pub(crate) fn newest(&self, row: &[u8]) -> Timestamp {
         self.0.table.lock().get(row).map_or(Timestamp::MAX, |locked| locked.newest)
     }
@@ -139,13 +144,13 @@ impl LockTable {
         self.0.table.lock().unstored.contains(row)
     }
 
-    /// The locks of a range that are only in memory, encoded, in the order of their rows.
+    /// Returns the unstored locks of a range, encoded, in the order of their rows.
     pub(crate) fn unstored(&self, range: &KeyRange) -> Vec<(Bytes, Bytes)> {
         let table = self.0.table.lock();
         table.unstored.range(range).map(|(row, locked)| (row.clone(), locked.lock.clone())).collect()
     }
 
-    /// Those of some rows that have a stored lock, sorted; `None` without a complete index.
+    /// Returns those of `rows` that have a stored lock, sorted. Returns `None` if the index is not complete.
     pub(crate) fn stored_among(&self, rows: &[Bytes]) -> Option<Vec<Bytes>> {
         let table = self.0.table.lock();
         let found =
@@ -154,7 +159,8 @@ impl LockTable {
         found.map(sorted)
     }
 
-    /// The same for the rows of ranges; also `None` if these rows are many.
+    /// Returns the rows in `ranges` that have a stored lock, sorted. Returns `None` if the index is not complete, or if
+    /// there are more than `MAX_COPIED_ROWS`.
     pub(crate) fn stored_in(&self, ranges: &[KeyRange]) -> Option<Vec<Bytes>> {
         let table = self.0.table.lock();
         let rows = || ranges.iter().flat_map(|range| table.stored.range(range)).map(|(row, _)| row);
@@ -163,8 +169,10 @@ impl LockTable {
         found.map(sorted)
     }
 
-    /// Counts a request that would use the index, and says whether that request must load the index first. The load's
-    /// snapshot must come after this call: it then has each write that the index does not follow.
+    /// Counts a request that would use the index. Returns a `Load` if that request must load the index first.
+    ///
+    /// The load's snapshot must be taken after this call. The index follows the writes from now on, so the snapshot
+    /// then has each write that the index misses.
     pub(crate) fn begin_load(&self) -> Option<Load> {
         if self.0.is_loaded.load(Ordering::Relaxed) {
             return None;
@@ -182,9 +190,14 @@ impl LockTable {
         None
     }
 
-    /// Sees a batch before its proposal, and takes out what needs no log. A batch of only such changes takes effect at
-    /// once, and ends empty. `newest` tells what the evaluation has seen of a row's records, and `may_keep` is the
-    /// turn's (T27).
+    /// Examines a batch before its proposal, and returns the changes for `settle`.
+    ///
+    /// If the whole batch needs no raft write, it takes effect in the table at once, and is emptied. Otherwise only its
+    /// deletes of unstored locks are taken out, since the engine does not have these locks.
+    ///
+    /// `newest` gives the timestamp of a row's newest record, as far as the request has read it. `may_keep` asks the
+    /// store whether a lock may stay in memory. The store says no shortly before a leader transfer, a split or a merge
+    /// (T27).
     pub(crate) fn announce(
         &self,
         batch: &mut WriteBatch,
@@ -216,7 +229,7 @@ impl LockTable {
         Announced::default()
     }
 
-    /// Follows a batch that was applied.
+    /// Updates the table after a batch was applied.
     pub(crate) fn settle(&self, Announced(changes): Announced) {
         if changes.is_empty() {
             return;
@@ -227,7 +240,7 @@ impl LockTable {
     }
 
     fn publish(&self, table: &Table) {
-        // Readers on other cores share this word, so only a change writes it.
+        // Readers on other cores share this cache line, so write it only when the value changes.
         if self.0.is_loaded.load(Ordering::Relaxed) != table.is_complete() {
             self.0.is_loaded.store(table.is_complete(), Ordering::Relaxed);
         }
@@ -243,7 +256,8 @@ impl Table {
         self.unstored.get(row).or_else(|| self.stored.get(row))
     }
 
-    /// A batch's changes of locks. Its records count at once: a bound that is too high does no harm (T29).
+    /// Returns the changes of locks in a batch. Also raises `newest` for the rows that get a version or a rollback.
+    /// That happens before the apply, because a value that is too high only costs a read (T29).
     fn changes(&mut self, batch: &WriteBatch, newest: impl Fn(&[u8]) -> Timestamp) -> Vec<Change> {
         let mut newest_record = Timestamp::ZERO;
         for mutation in &batch.mutations {
@@ -267,7 +281,7 @@ impl Table {
         batch.mutations.iter().filter_map(change).collect()
     }
 
-    /// Whether all these changes may be made in memory alone (T30).
+    /// Returns whether all these changes may be made in memory alone, without a raft write (T30).
     fn admits(&self, changes: &[Change], keep: Keep, may_keep: impl FnOnce() -> bool) -> bool {
         let may_add = keep == Keep::All && self.is_complete() && self.unstored.is_enabled();
         let mut growth = None;
@@ -354,8 +368,8 @@ impl Drop for Table {
 }
 
 impl Load {
-    /// Takes a lock of the load's snapshot, unless a later write has changed that lock. Returns whether the load goes
-    /// on.
+    /// Adds a lock of the load's snapshot to the index, unless a later write has changed that lock. Returns `false` if
+    /// the table has given this load up.
     pub(crate) fn add(&mut self, row: &[u8], lock: &[u8]) -> bool {
         self.rest.start = key::behind(row);
         let table = &mut *self.table.0.table.lock();
@@ -369,7 +383,7 @@ impl Load {
         self.unlocked(table).is_some()
     }
 
-    /// The snapshot has no further lock.
+    /// Marks the index as complete. Call this when the snapshot has no further lock.
     pub(crate) fn finish(&self) {
         let mut table = self.table.0.table.lock();
         if self.unlocked(&table).is_some() {
@@ -378,7 +392,7 @@ impl Load {
         }
     }
 
-    /// The rows that were unlocked during this load; `None` if the load has ended.
+    /// Returns the rows that were unlocked during this load, or `None` if the load has ended.
     fn unlocked<'a>(&self, table: &'a Table) -> Option<&'a BTreeSet<Bytes>> {
         match &table.index {
             Index::Loading { unlocked } if table.loads == self.number => Some(unlocked),

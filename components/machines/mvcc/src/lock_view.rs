@@ -1,4 +1,7 @@
-//! What a request knows of its region's locks beside its snapshot (T28, T29).
+//! What one request knows of its region's locks beside its snapshot, so that it reads less from the engine (T28, T29).
+//!
+//! The *table* is the leader's in-memory lock table. A *stored* lock is also in the engine, and an *unstored* one is a
+//! pessimistic lock that only the table has. A *row* is an encoded key.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -9,18 +12,19 @@ use types::Timestamp;
 /// What a request knows of locks on one snapshot. The default is a writer's view.
 #[derive(Default)]
 pub(crate) struct LockView {
-    /// `None` for a writer: its latches keep the table's entries of its rows equal to the snapshot.
+    /// A reader's copy from the table. A writer has `None`, and asks the table directly: its latches keep the table's
+    /// entries for its rows equal to the snapshot.
     pub(crate) copied: Option<Copied>,
-    /// For the rows whose history a writer has read: a timestamp above which the row has no record (T29).
+    /// For each row whose history a writer has read, a timestamp above which the row has no version or rollback (T29).
     newest: RefCell<BTreeMap<Bytes, Timestamp>>,
 }
 
-/// What a reader has copied from the table before its snapshot. Afterwards a commit may remove a lock that the snapshot
-/// still has.
+/// What a reader has copied from the table before its snapshot. After the snapshot it would be too late: a commit may
+/// remove a lock from the table that the snapshot still has in place of the new version.
 pub(crate) struct Copied {
-    /// Those of the reader's rows that had a stored lock, sorted; `None` if any row may have one.
+    /// The reader's rows that had a stored lock, sorted. `None` means that any row may have one.
     pub(crate) stored: Option<Vec<Bytes>>,
-    /// The unstored locks, sorted. They block no read, so only a request that lists locks copies them.
+    /// The unstored locks, sorted by row. They block no read, so only a request that lists locks copies them.
     pub(crate) unstored: Vec<(Bytes, Bytes)>,
 }
 
@@ -33,7 +37,7 @@ impl LockView {
         self.newest.borrow_mut().insert(row.clone(), newest);
     }
 
-    /// `MAX` for a row whose history was not read.
+    /// Returns the timestamp that was noted for a row, or `MAX` if the row's history was not read.
     pub(crate) fn newest(&self, row: &[u8]) -> Timestamp {
         self.newest.borrow().get(row).copied().unwrap_or(Timestamp::MAX)
     }

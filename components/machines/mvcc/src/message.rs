@@ -1,20 +1,24 @@
-//! The requests and answers of the layer. Most are TiKV's own messages, so the gRPC service converts nothing.
+//! The requests and answers of the transactional layer. Most are TiKV's own messages, so the gRPC service converts
+//! nothing.
 //!
-//! Keys in requests and answers are plain. Of a request's `Context` the layer reads only `isolation_level`,
-//! `resolved_locks`, `resolved_primaries`, `committed_locks`, `replica_read`, `stale_read`, `request_source` and
-//! `resource_group_tag`. The layer never sets `region_error`.
+//! Keys in requests and answers are plain: they are not in the memcomparable encoding. Of a request's `Context` the
+//! layer reads only `isolation_level`, `resolved_locks`, `resolved_primaries`, `committed_locks`, `replica_read`,
+//! `stale_read`, `request_source` and `resource_group_tag`. The layer never sets `region_error`.
+//!
+//! Some requests serve etcd's leases. A *reaper* is the task of a store that revokes expired leases. A *ticket* is a
+//! record that allows a key in another region to be attached to a lease.
 
 use bytes::Bytes;
 use layer::{Wire, WireError};
 use prost::Message;
 use proto::{kvrpcpb, txn};
 
-/// A message that is a [`Request`].
+/// A protobuf message that can be sent as a [`Request`]. The trait ties it to the type of its answer.
 pub trait Command: Into<Request> + Clone + Send + Sync + 'static {
     /// The message of its answer.
     type Response: Default + Send + 'static;
 
-    /// The message in an answer; `None` if the answer belongs to another kind of request.
+    /// Returns the message in an answer, or `None` if the answer belongs to another kind of request.
     fn response(answer: Answer) -> Option<Self::Response>;
 }
 
@@ -52,7 +56,7 @@ macro_rules! messages {
         messages!(@wire Answer $($tag $name)*);
     };
     (@wire $enum:ident $($tag:literal $name:ident)*) => {
-        /// The message, and one byte for its kind behind it.
+        /// The encoding is the protobuf message, followed by one byte for its kind.
         impl Wire for $enum {
             fn encode(&self) -> Bytes {
                 let (mut bytes, tag) = match self {
@@ -79,25 +83,26 @@ messages! {
     1 Get(kvrpcpb::GetRequest) -> kvrpcpb::GetResponse;
     /// Reads keys.
     2 BatchGet(kvrpcpb::BatchGetRequest) -> kvrpcpb::BatchGetResponse;
-    /// Reads the region's part of a range. A page below the limit means that this part has no more keys.
+    /// Reads the region's part of a range. Fewer pairs than the limit mean that this part has no more keys, unless the
+    /// page has reached `max_bytes`.
     3 Scan(kvrpcpb::ScanRequest) -> kvrpcpb::ScanResponse;
     /// Locks keys with their new values, or commits them at once.
     4 Prewrite(kvrpcpb::PrewriteRequest) -> kvrpcpb::PrewriteResponse;
     /// Turns locks into versions.
     5 Commit(kvrpcpb::CommitRequest) -> kvrpcpb::CommitResponse;
-    /// Rolls keys back, after their primary key (T14).
+    /// Rolls keys back. A prewritten secondary key is rolled back only with its primary key, or after it (T14).
     6 BatchRollback(kvrpcpb::BatchRollbackRequest) -> kvrpcpb::BatchRollbackResponse;
     /// Rolls an expired lock back, for old clients.
     7 Cleanup(kvrpcpb::CleanupRequest) -> kvrpcpb::CleanupResponse;
-    /// Lets a primary lock live longer.
+    /// Extends the TTL of a primary lock.
     8 HeartBeat(kvrpcpb::TxnHeartBeatRequest) -> kvrpcpb::TxnHeartBeatResponse;
-    /// Asks a primary key about its transaction.
+    /// Checks the status of a transaction at its primary key.
     9 CheckTxnStatus(kvrpcpb::CheckTxnStatusRequest) -> kvrpcpb::CheckTxnStatusResponse;
-    /// Asks the other keys of an async commit.
+    /// Checks the secondary keys of an async commit.
     10 CheckSecondaryLocks(kvrpcpb::CheckSecondaryLocksRequest) -> kvrpcpb::CheckSecondaryLocksResponse;
     /// Commits or rolls back the locks of decided transactions.
     11 ResolveLock(kvrpcpb::ResolveLockRequest) -> kvrpcpb::ResolveLockResponse;
-    /// Lists old locks.
+    /// Lists the locks up to a start timestamp.
     12 ScanLock(kvrpcpb::ScanLockRequest) -> kvrpcpb::ScanLockResponse;
     /// Locks keys before their prewrite, and waits for other locks.
     13 PessimisticLock(kvrpcpb::PessimisticLockRequest) -> kvrpcpb::PessimisticLockResponse;
@@ -109,34 +114,36 @@ messages! {
     16 Validate(txn::ValidateRequest) -> txn::ValidateResponse;
     /// Deletes old versions (T20).
     17 Gc(txn::RegionGcRequest) -> txn::RegionGcResponse;
-    /// Changes the graph of waits (T16).
+    /// Adds an edge to the deadlock detector's wait-for graph, or withdraws one (T16).
     18 Detect(txn::DetectRequest) -> txn::DetectResponse;
-    /// Lists the region's waits.
+    /// Lists the requests that wait for a lock in the region.
     19 Waits(txn::WaitsRequest) -> txn::WaitsResponse;
     /// Reads a page of the versions between two timestamps, for a watch (W11).
     20 Changes(txn::ChangesRequest) -> txn::ChangesResponse;
-    /// Waits for a version in a range. For a store, and not a region (W11).
+    /// Waits for a new version in a watched range. It is addressed to a store, and not to a region (W11).
     21 News(txn::NewsRequest) -> txn::NewsResponse;
-    /// Resolves a range, and reads its new versions. For a store, and not a region (W5).
+    /// Advances the resolved ts of a watched range, and reads its new versions. It is addressed to a store, and not to
+    /// a region (W5).
     22 Poll(txn::PollRequest) -> txn::PollResponse;
-    /// Takes, renews or lifts an advisory range lock (A1).
+    /// Takes, renews or releases an advisory range lock (A1).
     23 RangeLock(txn::RangeLockRequest) -> txn::RangeLockResponse;
-    /// Runs a procedure at the leader (N1). It must not be repeated.
+    /// Runs a stored procedure at the leader (N1). It must not be repeated, or the procedure could run twice.
     24 Command(txn::CommandRequest) -> txn::CommandResponse;
-    /// Runs queued commands (N2). It must not be repeated.
+    /// Runs the queued `Command`s of a region as one group commit (N2). It must not be repeated either.
     25 Group(txn::GroupRequest) -> txn::GroupResponse;
-    /// Decides a command whose answer was lost (N5).
+    /// Finds out whether a `Command` whose answer was lost has committed, and keeps it from running later (N5).
     26 Retire(txn::RetireRequest) -> txn::RetireResponse;
-    /// Asks for a renewal that has arrived, and is not written (X12).
+    /// Asks how long a lease still lives by the keep-alives that the leader has received, but not written (X12).
     27 Renewal(txn::RenewalRequest) -> txn::RenewalResponse;
-    /// Ends the older tickets of leases, and reads the leases of keys (X17).
+    /// Invalidates the older tickets of some leases, and reads which lease each of some keys is attached to (X17).
     28 Seal(txn::SealRequest) -> txn::SealResponse;
-    /// Asks whether a reaper is to count the leases (X20).
+    /// Asks whether a reaper is one of the three that track the expiry of leases (X20).
     29 Seat(txn::SeatRequest) -> txn::SeatResponse;
 }
 
 impl Request {
-    /// The request's kind and first key, for people. `None` for upkeep, and for a request that waits by design.
+    /// Returns the request's kind and first key, for diagnostics such as the slow log. Returns `None` for background
+    /// work, and for a request that waits by design.
     pub fn subject(&self) -> Option<(&'static str, Option<&Bytes>)> {
         fn written(mutations: &[kvrpcpb::Mutation]) -> Option<&Bytes> {
             mutations.first().map(|mutation| &mutation.key)
@@ -144,7 +151,7 @@ impl Request {
         fn start(ranges: &[kvrpcpb::KeyRange]) -> Option<&Bytes> {
             ranges.first().map(|range| &range.start_key)
         }
-        /// The records of a lease come before their key.
+        /// Picks the last key of a procedure, because the records of a lease are listed before the user's key.
         fn of_command(command: &txn::CommandRequest) -> Option<&Bytes> {
             written(&command.mutations).or(command.keys.last()).or(start(&command.ranges))
         }
@@ -185,7 +192,8 @@ impl Request {
 }
 
 impl Answer {
-    /// The key at which another transaction has kept the request from succeeding. It is empty if the answer names none.
+    /// Returns the key at which another transaction has kept the request from succeeding, or `None` without a conflict.
+    /// The key is empty if the answer names none.
     pub fn conflict(&self) -> Option<&[u8]> {
         use txn::command_response::Outcome::{Again, Locked, RangeLocked};
         if let Self::Command(response) = self {
@@ -201,7 +209,7 @@ impl Answer {
         key.or(error.deadlock.as_ref().map(|deadlock| &deadlock.lock_key)).map(|key| &key[..])
     }
 
-    /// The bytes of the data that a read has found.
+    /// Returns the bytes of the data that a read has found.
     pub fn read_bytes(&self) -> usize {
         match self {
             Self::Get(response) => response.value.len(),
@@ -213,7 +221,7 @@ impl Answer {
         }
     }
 
-    /// The first error about a key that another transaction may have caused.
+    /// Returns the first key error of an answer, for the kinds of requests that can meet another transaction.
     #[inline]
     pub(crate) fn first_key_error(&self) -> Option<&kvrpcpb::KeyError> {
         match self {

@@ -1,4 +1,11 @@
-//! The store's floor, and the prewrites that have computed a commit timestamp and are not applied yet (W2, W3).
+//! Keeps the resolved ts of a watch from passing a commit that is still on its way through raft (W2, W3).
+//!
+//! With async commit and 1PC, the leader computes the commit timestamp before the write is applied. If a prewrite
+//! computes 90, a watch must not get the resolved ts 100 before that write is visible. Two things prevent this:
+//! - The *floor* is the largest timestamp at which the store has *closed* any range for a watch. Each later prewrite
+//!   commits above the floor.
+//! - The *pending set* has the prewrites that have computed a commit timestamp, and are not applied yet. They hold the
+//!   resolved ts back. A group commit enters the set too.
 //!
 //! A prewrite reads the floor and enters the set under the mutex of its shard. A close raises the floor, and then
 //! visits each shard under its mutex. So the prewrite commits above the floor, or the close sees the prewrite.
@@ -11,17 +18,18 @@ use futures::channel::oneshot;
 use parking_lot::Mutex;
 use types::{Timestamp, planted};
 
-/// Each prewrite takes a mutex twice, also without a watch. With so many mutexes two threads seldom meet.
+/// The number of shards of the set. Each prewrite takes a mutex twice, also when no watch exists. With 16 mutexes, two
+/// threads seldom wait for each other.
 const SHARDS: usize = 16;
 
-/// The floor and the pending set. The store's bound of unanswered requests bounds the set (T6).
+/// The floor and the pending set. The set needs no limit, because the store limits its unanswered requests (T6).
 #[derive(Default)]
 pub(crate) struct Pending {
     floor: AtomicU64,
     shards: [Arc<Shard>; SHARDS],
 }
 
-/// The alignment keeps two shards out of one line of the processor's cache.
+/// One part of the set. The alignment keeps two shards out of one cache line.
 #[derive(Default)]
 #[repr(align(128))]
 struct Shard(Mutex<Slots>);
@@ -30,30 +38,30 @@ struct Shard(Mutex<Slots>);
 struct Slots {
     entries: Vec<Option<Prewrite>>,
     free: Vec<usize>,
-    /// The largest commit timestamp that has entered.
+    /// The largest commit timestamp of all prewrites that have ever entered this shard.
     highest: Timestamp,
 }
 
 /// A pending prewrite.
 pub(crate) struct Prewrite {
-    /// It commits at this timestamp or later.
+    /// The prewrite commits at this timestamp or later.
     pub(crate) commit_ts: Timestamp,
-    /// Its smallest row. All rows lie in one region.
+    /// The prewrite's smallest row (encoded key). All its rows lie in one region.
     pub(crate) first: Bytes,
-    /// Its largest row.
+    /// The prewrite's largest row.
     pub(crate) last: Bytes,
     waiters: Vec<oneshot::Sender<()>>,
 }
 
-/// Keeps a prewrite in the set. Drop it only when the batch has passed the tap, or never will, or when the tenure is
-/// closed (W5).
+/// Keeps a prewrite in the set. Drop it only when apply has shown the batch to the watches, when the batch is certain
+/// to fail, or when the leader has stopped serving the range (W5).
 pub(crate) struct PendingGuard {
     shard: Arc<Shard>,
     slot: usize,
 }
 
 impl Pending {
-    /// The largest timestamp at which the store has closed a range. The oracle has given it (W1).
+    /// Returns the largest timestamp at which the store has closed a range. The TSO has given that timestamp (W1).
     pub(crate) fn floor(&self) -> Timestamp {
         if planted!("floor-ignored") {
             return Timestamp::ZERO;
@@ -61,7 +69,8 @@ impl Pending {
         Timestamp(self.floor.load(Ordering::SeqCst))
     }
 
-    /// Enters a prewrite of some rows. Returns its commit timestamp: `least`, or more if the floor has reached that.
+    /// Adds a prewrite of the rows from `first` to `last`. Returns its commit timestamp, which is at least `least` and
+    /// above the floor, and the guard that keeps it in the set.
     pub(crate) fn enter(
         &self,
         start_ts: Timestamp,
@@ -71,7 +80,7 @@ impl Pending {
         assert!(first <= last, "the rows of a pending write are out of order, so a watch would miss it (W3)");
         let shard = Arc::clone(&self.shards[(start_ts.0 ^ start_ts.physical_ms()) as usize % SHARDS]);
         let mut slots = shard.0.lock();
-        // Under the mutex: a close that misses this entry has raised the floor by now.
+        // Read the floor under the mutex: a close that has missed this entry has then raised the floor already.
         let commit_ts = least.max(self.floor().next());
         slots.highest = slots.highest.max(commit_ts);
         let slot = slots.free.pop().unwrap_or_else(|| {
@@ -83,7 +92,7 @@ impl Pending {
         (commit_ts, PendingGuard { shard, slot })
     }
 
-    /// Raises the floor, and then visits the prewrites that may still commit at or below it.
+    /// Raises the floor to `at`, and then visits the prewrites that may still commit at or below `at`.
     pub(crate) fn close(&self, at: Timestamp, mut visit: impl FnMut(&mut Prewrite)) {
         self.floor.fetch_max(at.0, Ordering::SeqCst);
         if planted!("pending-ignored") {
@@ -94,14 +103,14 @@ impl Pending {
         }
     }
 
-    /// The largest commit timestamp that the store has computed. It may lie ahead of the oracle (T11).
+    /// Returns the largest commit timestamp that the store has computed. It may lie slightly ahead of the TSO (T11).
     pub(crate) fn highest(&self) -> Timestamp {
         self.shards.iter().map(|shard| shard.0.lock().highest).max().unwrap_or_default()
     }
 }
 
 impl Prewrite {
-    /// Completes, with an error, when the prewrite leaves the set.
+    /// Returns a receiver that completes, with an error, when the prewrite leaves the set.
     pub(crate) fn ended(&mut self) -> oneshot::Receiver<()> {
         add_waiter(&mut self.waiters)
     }
@@ -121,7 +130,7 @@ impl Drop for PendingGuard {
         let entry = slots.entries[self.slot].take();
         slots.free.push(self.slot);
         drop(slots);
-        // After the mutex: this wakes the waiters.
+        // Dropping the entry wakes its waiters, so do it after the mutex is released.
         drop(entry);
     }
 }

@@ -1,4 +1,7 @@
-//! How a group commit runs stored procedures (N1). This crate defines no procedure.
+//! The interface through which a group commit runs stored procedures (N1). This crate defines no procedure.
+//!
+//! A *command* is one call of a procedure. A *group* is a batch of commands that share one raft entry. The leader may
+//! run all commands of a group several times, and each time is a *pass*.
 
 use bytes::Bytes;
 use proto::kvrpcpb::Mutation;
@@ -7,19 +10,21 @@ use types::Timestamp;
 
 use crate::message::{Answer, Request};
 
-/// Serves a procedure's `Get`, `BatchGet` and `Scan`. After `None` the command has left its group.
+/// Serves a procedure's `Get`, `BatchGet` and `Scan`. `None` means that the read cannot be served, for example because
+/// of a lock, and that the command must leave its group.
 pub type Reads<'a> = &'a mut dyn FnMut(Request) -> Option<Answer>;
 
-/// Runs a command at a timestamp, and has no other effect. `None` if the command must run as a transaction.
+/// Runs a command at a timestamp, and returns its writes without making them. Returns `None` if the command cannot run
+/// in a group.
 pub type Runner = Box<dyn Fn(&CommandRequest, Timestamp, Reads<'_>) -> Option<Effect>>;
 
 /// Makes the runner for one pass over a group.
 pub type Procedures = Box<dyn Fn() -> Runner + Send + Sync>;
 
-/// What a procedure has done.
+/// The result of a procedure.
 pub struct Effect {
-    /// Puts, inserts and deletes, each key once.
+    /// The puts, inserts and deletes. No key occurs twice.
     pub mutations: Vec<Mutation>,
-    /// For the command's caller.
+    /// The encoded answer for the command's caller.
     pub answer: Bytes,
 }

@@ -1,4 +1,7 @@
-//! The range deletes that a store has served, so that a backup notices keys that are gone from its timestamp (K10).
+//! Remembers the latest range deletes of a store, for backups (K10).
+//!
+//! A range delete removes all versions of its keys, also those that a running backup still has to read. The data show
+//! no trace of that, so a backup's scan checks this list, and fails if keys may be missing.
 
 use std::collections::VecDeque;
 
@@ -8,14 +11,14 @@ use types::{KeyRange, Timestamp};
 /// The `request_source` of a scan that must fail if a range delete has removed keys of its range since its timestamp.
 pub const BACKUP_SOURCE: &str = "raftyard-backup";
 
-/// A store forgets older range deletes.
+/// The most range deletes that a store remembers. It forgets the oldest one first.
 const MAX_DELETES: usize = 1024;
 
 #[derive(Default)]
 pub(crate) struct RangeDeletes {
-    /// The newest timestamp of a backup that has asked.
+    /// The newest timestamp at which a backup has scanned at this store.
     newest_backup: Timestamp,
-    /// Stored ranges, each with a timestamp that was given before its delete.
+    /// The deleted ranges of encoded keys, each with the newest timestamp that was known to precede the delete.
     deletes: VecDeque<(KeyRange, Timestamp)>,
 }
 
@@ -25,18 +28,18 @@ impl RangeDeletes {
             self.deletes.pop_front();
         }
         let range = KeyRange::new(Bytes::copy_from_slice(&range.start), Bytes::copy_from_slice(&range.end));
-        // A tenure that has served no read yet has no max_ts.
+        // A new leader that has served no read yet may not have seen the backup's timestamp in its max_ts.
         self.deletes.push_back((range, max_ts.max(self.newest_backup)));
     }
 
-    /// From now on, each delete counts as later than a backup's timestamp.
+    /// Notes the timestamp of a backup. From now on, each range delete counts as later than that timestamp.
     pub(crate) fn watch(&mut self, backup: Timestamp) {
         if backup.is_finite() {
             self.newest_backup = self.newest_backup.max(backup);
         }
     }
 
-    /// Whether keys of a range were deleted after a timestamp.
+    /// Returns whether a range delete has removed keys of a range after a timestamp.
     pub(crate) fn has_any(&self, range: &KeyRange, since: Timestamp) -> bool {
         self.deletes.iter().any(|(deleted, after)| *after >= since && deleted.overlaps(range))
     }

@@ -1,4 +1,11 @@
-//! The advisory range locks in a leader's memory (A1, A2). They serve only progress, so any of them may be lost.
+//! The advisory range locks in a leader's memory (A1, A2).
+//!
+//! A transaction that keeps losing conflicts locks its key ranges, and the leader then refuses the new writes of others
+//! there. The locks only prevent starvation. Each commit is still validated, so a lock may be lost at any time.
+//!
+//! An *owner* is the number under which a client holds a lock. A lock waits behind the earlier locks that it overlaps,
+//! and then it *stands*: it is granted. To *lift* a lock is to release it. A *shared* lock refuses no write, and only
+//! makes later exclusive locks wait.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -10,26 +17,28 @@ use types::{Instant, KeyRange, planted};
 
 /// The most ranges of one lock in one region.
 pub const MAX_LOCKED_RANGES: usize = 1024;
-/// A lock ends so long after its owner's last call.
+/// A lock expires when its owner has not renewed it for this time.
 const SILENCE: Duration = Duration::from_secs(1);
-/// No lock stands for longer.
+/// A lock expires when it has stood for this time, even if its owner renews it.
 const LONGEST_STAND: Duration = Duration::from_secs(60);
-/// The bounds of a tenure. A further owner goes on without a lock.
+/// The most locks of one region, and their most bytes. At either limit, a further owner goes on without a lock.
 const MAX_LOCKS: usize = 4096;
 const MAX_BYTES: usize = 16 << 20;
-/// A lifted owner is remembered for so long, and at most so many of them. A request seldom lives longer.
+/// How long the leader remembers an owner that has lifted its lock, and how many such owners it remembers. A late
+/// request of the owner seldom lives longer.
 const LIFT_MEMORY: Duration = Duration::from_secs(10);
 const MAX_LIFTED: usize = 4096;
 
 #[derive(Default)]
 pub(crate) struct RangeLocks {
-    /// In the order of their arrival.
+    /// The standing and the waiting locks, in the order of their arrival.
     locks: Mutex<Vec<RangeLock>>,
-    /// Used under the mutex of `locks`.
+    /// This mutex is only taken while that of `locks` is held.
     lifted: Mutex<Lifted>,
 }
 
-/// The owners that have lifted their locks. A request of theirs may still wait in the store, or be on its way.
+/// The owners that have lifted their locks. A request of theirs may still wait in the store, or be on its way, and must
+/// not take the lock again.
 #[derive(Default)]
 struct Lifted {
     owners: BTreeSet<u64>,
@@ -52,7 +61,7 @@ impl Lifted {
 
 struct RangeLock {
     owner: u64,
-    /// Plain keys, sorted.
+    /// The locked ranges, sorted. Their keys are plain, and not encoded.
     ranges: Vec<KeyRange>,
     bytes: usize,
     is_shared: bool,
@@ -63,7 +72,7 @@ struct RangeLock {
 
 impl RangeLock {
     fn new(request: &RangeLockRequest, now: Instant) -> Self {
-        // Copies: the request's bytes may be a part of a large buffer.
+        // Copy the keys: the request's bytes may be a part of a large buffer, which they would keep alive.
         let ranges = request.ranges.iter().map(|range| KeyRange::new(range.start_key.to_vec(), range.end_key.to_vec()));
         Self {
             owner: request.owner,
@@ -80,7 +89,7 @@ impl RangeLock {
         now < self.heard_at + SILENCE && self.stands_since.is_none_or(|since| now < since + LONGEST_STAND)
     }
 
-    /// The first range that ends above a key.
+    /// Returns the first range that ends above a key.
     fn range_from(&self, key: &[u8]) -> Option<&KeyRange> {
         self.ranges.get(self.ranges.partition_point(|range| !range.is_below_end(key)))
     }
@@ -92,14 +101,14 @@ impl RangeLock {
 }
 
 impl RangeLocks {
-    /// Adds a lock, or renews it. Returns zero if it stands, or if the owner gets none. Otherwise returns the number of
-    /// earlier locks, and uses the waker when the lock stands or is lifted.
+    /// Adds a lock, or renews it. Returns zero if the lock stands, or if the owner gets no lock. Otherwise returns the
+    /// number of earlier locks in the region, and calls the waker when the lock stands or is lifted.
     pub(crate) fn take(&self, request: &RangeLockRequest, now: Instant, waker: Waker) -> usize {
         self.renew(request.owner, now);
         let mut locks = self.locks.lock();
         let is_own = |lock: &RangeLock| lock.owner == request.owner;
         let has_room = locks.len() < MAX_LOCKS && locks.iter().map(|lock| lock.bytes).sum::<usize>() < MAX_BYTES;
-        // Nobody would lift such a lock again.
+        // A late request of an owner that has lifted its lock gets none: nobody would lift that lock again.
         let is_lifted = self.lifted.lock().owners.contains(&request.owner) && !planted!("lift-forgotten");
         if has_room && !is_lifted && !locks.iter().any(is_own) {
             locks.push(RangeLock::new(request, now));
@@ -127,7 +136,7 @@ impl RangeLocks {
         woken.iter().chain(&own).for_each(Waker::wake);
     }
 
-    /// Whether the lock of another owner forbids a new write of a plain key. Ask under the key's latch.
+    /// Returns whether the lock of another owner forbids a new write of a plain key. Call this under the key's latch.
     pub(crate) fn refuses(&self, key: &[u8], owner: u64, now: Instant) -> bool {
         let mut locks = self.locks.lock();
         locks.retain(|lock| lock.lives(now));
@@ -137,7 +146,8 @@ impl RangeLocks {
     }
 }
 
-/// Lets each lock stand that no earlier one excludes. Returns their wakers.
+/// Drops the expired locks, and grants each waiting lock that conflicts with no earlier one. Returns the wakers of the
+/// granted locks.
 fn advance(locks: &mut Vec<RangeLock>, now: Instant) -> Vec<Waker> {
     locks.retain(|lock| lock.lives(now));
     let mut woken = Vec::new();

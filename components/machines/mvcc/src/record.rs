@@ -1,16 +1,17 @@
-//! Stored values: locks and versions. `docs/internals/format.md` shows them byte by byte.
+//! Encodes and decodes the stored values: locks, versions and rollbacks. `docs/internals/format.md` shows them byte by
+//! byte.
 //!
-//! Each begins with a version byte. The engines' own checksums protect them.
+//! Each value begins with a byte for the version of its format. It has no checksum, because the engines have their own.
 //!
 //! A rollback, and a version of the kind `Lock`, change no value. Each may have a *last change*: a timestamp below its
-//! own, such that no put or delete lies between the two. A reader seeks there, so it passes any number of such records
-//! at once.
+//! own, such that no put or delete lies between the two. A reader seeks to that timestamp, so it passes any number of
+//! such records at once.
 
 use bytes::Bytes;
 use types::Timestamp;
 use types::codec::{DecodeError, Reader, Writer};
 
-/// The version of the records in this module.
+/// The version of the format that this module writes.
 const VERSION: u8 = 1;
 
 /// What a transaction does with a key.
@@ -27,34 +28,35 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Whether the value changes.
+    /// Returns whether this kind changes the key's value.
     pub fn is_data(self) -> bool {
         matches!(self, Self::Put | Self::Delete)
     }
 }
 
-/// A transaction's claim to a key.
+/// A transaction's lock on a key, as it is stored in the column family `lock`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lock {
     /// What a commit will do.
     pub kind: Kind,
-    /// The plain key that decides the transaction.
+    /// The transaction's primary key, not encoded. Its lock or version decides the transaction.
     pub primary: Bytes,
-    /// The transaction.
+    /// The start timestamp of the transaction.
     pub start_ts: Timestamp,
-    /// How long after `start_ts` others must leave the lock alone. Only the primary's counts.
+    /// How long after `start_ts` others must leave the lock alone. Only the TTL of the primary lock counts.
     pub ttl_ms: u64,
-    /// Zero for an optimistic transaction.
+    /// The timestamp at which a pessimistic transaction has read the key. It is zero for an optimistic transaction.
     pub for_update_ts: Timestamp,
-    /// The lowest timestamp at which the lock may commit. With zero, no reader can push it.
+    /// The lowest timestamp at which the lock may commit. A reader may raise (*push*) it above its own timestamp, and
+    /// then need not wait. Zero means that readers cannot push it.
     pub min_commit_ts: Timestamp,
-    /// The client's count of its keys in the region.
+    /// How many keys the transaction writes in this region, as its client says.
     pub txn_size: u64,
-    /// Whether the presence of all locks decides the transaction.
+    /// Whether the transaction uses async commit, and so is committed as soon as all its locks exist.
     pub is_async: bool,
-    /// The other plain keys, in the primary's lock of an async commit.
+    /// The transaction's other keys, not encoded. Only the primary lock of an async commit has them.
     pub secondaries: Vec<Bytes>,
-    /// A short value. A `Put` without one has its value in `default`.
+    /// The new value, if it is short. A `Put` with `None` has its value in the column family `default`.
     pub value: Option<Bytes>,
 }
 
@@ -68,7 +70,7 @@ pub(crate) struct LockHead {
 }
 
 impl LockHead {
-    /// A lock with nothing but this head.
+    /// Returns a lock with the fields of this head. Its other fields are empty.
     pub(crate) fn to_lock(&self) -> Lock {
         Lock {
             kind: self.kind,
@@ -90,13 +92,14 @@ impl LockHead {
 pub struct Record {
     /// What the transaction did.
     pub kind: Kind,
-    /// The transaction.
+    /// The start timestamp of the transaction.
     pub start_ts: Timestamp,
-    /// A short value. A `Put` without one has its value in `default`. A `Lock` may have its last change here.
+    /// The value, if it is short. A `Put` with `None` has its value in the column family `default`. A version of the
+    /// kind `Lock` may keep its last change here.
     pub value: Option<Bytes>,
 }
 
-/// The value of a key in `write`.
+/// A decoded value of the column family `write`.
 pub(crate) enum Entry {
     /// A put or a delete.
     Data(Record),
@@ -153,7 +156,7 @@ impl Entry {
 }
 
 impl Lock {
-    /// The stored bytes.
+    /// Returns the bytes that are stored for this lock.
     pub fn encode(&self) -> Bytes {
         let writer =
             Writer::record(VERSION).u8(self.kind as u8).u8(self.is_async.into()).u64(self.start_ts.0).u64(self.ttl_ms);
@@ -192,7 +195,7 @@ impl Lock {
         })
     }
 
-    /// The head of a stored lock, without a copy of its secondaries and its value.
+    /// Decodes only the head of a stored lock. That saves the copies of its secondaries and its value.
     pub(crate) fn head(bytes: &[u8]) -> Result<LockHead, DecodeError> {
         let (mut reader, kind) = open("lock", bytes)?;
         let _is_async = reader.u8()?;
@@ -204,30 +207,30 @@ impl Lock {
         Ok(LockHead { kind, primary: Bytes::copy_from_slice(reader.bytes()?), start_ts, min_commit_ts })
     }
 
-    /// The bytes of the lock's keys and value in memory.
+    /// Returns the memory that the lock's keys and value take.
     pub(crate) fn bytes(&self) -> usize {
         let secondaries: usize = self.secondaries.iter().map(|key| size_of::<Bytes>() + key.len()).sum();
         self.primary.len() + secondaries + self.value.as_ref().map_or(0, Bytes::len)
     }
 
-    /// Whether encoded bytes are a pessimistic lock.
+    /// Returns whether encoded bytes are a pessimistic lock.
     pub(crate) fn is_pessimistic(bytes: &[u8]) -> bool {
         matches!(open("lock", bytes), Ok((_, Kind::Pessimistic)))
     }
 
-    /// Whether the lock's time was over at a timestamp.
+    /// Returns whether the lock's TTL has passed at a timestamp.
     pub fn is_expired(&self, at: Timestamp) -> bool {
         !at.is_finite() || self.start_ts.physical_ms().saturating_add(self.ttl_ms) < at.physical_ms()
     }
 
-    /// The version that a commit makes of this lock.
+    /// Returns the version that a commit makes of this lock.
     pub fn to_record(&self) -> Record {
         Record { kind: self.kind, start_ts: self.start_ts, value: self.value.clone() }
     }
 }
 
 impl Record {
-    /// The stored bytes.
+    /// Returns the bytes that are stored for this version.
     pub fn encode(&self) -> Bytes {
         with_value(Writer::record(VERSION).u8(self.kind as u8).u64(self.start_ts.0), self.value.as_deref())
     }
@@ -243,12 +246,12 @@ impl Record {
         }
     }
 
-    /// The kind of a stored version, without a copy of its value.
+    /// Decodes only the kind of a stored version. That saves the copy of its value.
     pub(crate) fn kind_of(bytes: &[u8]) -> Result<Kind, DecodeError> {
         open("version", bytes).map(|(_, kind)| kind)
     }
 
-    /// Whether the version has a value in `default`.
+    /// Returns whether the version has its value in the column family `default`.
     pub fn has_long_value(&self) -> bool {
         self.kind == Kind::Put && self.value.is_none()
     }

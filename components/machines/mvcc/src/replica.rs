@@ -1,5 +1,11 @@
-//! What a follower remembers for follower reads: the closed timestamp of its range, and which GC entries (sweeps) its
-//! safe points cover (V9 to V11).
+//! What a follower remembers, so that it can serve reads without asking the leader each time (V9 to V11).
+//!
+//! A follower may serve a read at a timestamp under two conditions:
+//! - Its data are *closed* at that timestamp: each write that commits at or below it is there, as a version or as a
+//!   lock. For that the leader closes the range, and the follower then *catches up*: it applies all committed entries.
+//! - GC has not removed the versions that the read needs. A *sweep* is a raft entry that deletes versions, and a
+//!   follower may apply it before it hears of the safe point. So the store counts the sweeps. Its safe points *cover* a
+//!   count if it has requested them from the TSO after that many sweeps.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,14 +18,17 @@ use types::{RegionDescriptor, Responder, Timestamp};
 use crate::state::Mvcc;
 use crate::tasks::LayerTask;
 
-/// The memory of one range guard. It begins empty.
+/// A follower's memory for one range. It begins empty, and is replaced when the follower's range changes or its data
+/// are replaced.
 #[derive(Default)]
 pub(crate) struct Replica {
-    /// The statement: the follower's own data are closed at this timestamp.
+    /// The timestamp at which the follower's own data are closed.
     closed: AtomicU64,
-    /// The leader's data are closed at this timestamp. A catch-up that begins now makes that a statement.
+    /// The timestamp at which the leader's data are closed. After a catch-up that begins now, the follower's data are
+    /// closed at it too.
     closed_at_leader: Arc<Rising>,
-    /// The store's safe points cover each count of sweeps *below* this one. So a new range guard needs a question too.
+    /// The store's safe points cover each count of sweeps *below* this one. It begins at zero, so even the first read
+    /// must request the safe points: the data may have arrived with sweeps in them.
     uncovered_sweeps: Arc<Rising>,
 }
 
@@ -32,12 +41,12 @@ impl Replica {
         Timestamp(self.closed_at_leader.get())
     }
 
-    /// The follower has caught up, after its leader had closed the range at this timestamp.
+    /// Notes that the follower has caught up after its leader had closed the range at this timestamp.
     pub(crate) fn note_closed(&self, at: Timestamp) {
         self.closed.fetch_max(at.get(), Ordering::SeqCst);
     }
 
-    /// Asks the leader to close the range. The waker is used after the next answer or failure.
+    /// Asks the leader to close the range at `at`. The waker is called after the next answer or failure.
     pub(crate) fn close(&self, mvcc: &Mvcc, region: &RegionDescriptor, at: Timestamp, waker: Waker) {
         let Some((wanted, done)) = self.closed_at_leader.ask(at.get(), waker) else { return };
         mvcc.metrics().replica_reads[ReplicaEvent::AskedLeader].inc();
@@ -45,17 +54,17 @@ impl Replica {
         mvcc.queue(LayerTask::Close { region: region.clone(), wanted: Timestamp(wanted), responder });
     }
 
-    /// Whether the store's safe points come from a question that left after so many sweeps.
+    /// Returns whether the store has safe points that it requested after the count of sweeps had reached `sweeps`.
     pub(crate) fn covers(&self, sweeps: u64) -> bool {
         sweeps < self.uncovered_sweeps.get()
     }
 
-    /// Asks the oracle for the safe points. The waker is used after the next answer or failure.
+    /// Requests the safe points from the TSO, to cover `sweeps`. The waker is called after the next answer or failure.
     pub(crate) fn cover(&self, mvcc: &Mvcc, sweeps: u64, waker: Waker) {
         let Some((uncovered, done)) = self.uncovered_sweeps.ask(sweeps + 1, waker) else { return };
         let layer = mvcc.clone();
         mvcc.queue(LayerTask::Sync(Responder::new(move |answer: Option<(Timestamp, _)>| {
-            // First: a read that sees the new count relies on the safe points.
+            // Learn the safe points before the count rises: a read that sees the new count relies on them.
             if let Some((_, safe_points)) = answer {
                 layer.learn(safe_points);
             }
@@ -64,8 +73,8 @@ impl Replica {
     }
 }
 
-/// A number that answers from elsewhere raise. One question is on its way at a time, and the requests that come
-/// meanwhile share the next one.
+/// A number that only rises, by the answers of the leader or the TSO. One request for it is in flight at a time, and
+/// the reads that come meanwhile share the next request.
 #[derive(Default)]
 struct Rising {
     value: AtomicU64,
@@ -74,9 +83,9 @@ struct Rising {
 
 #[derive(Default)]
 struct Asking {
-    /// The largest number that a request has wanted since the last question left.
+    /// The largest number that a read has wanted since the last request was sent.
     wanted: u64,
-    /// Empty while no question is on its way.
+    /// The waiting reads. The list is empty while no request is in flight.
     wakers: Vec<Waker>,
 }
 
@@ -85,8 +94,8 @@ impl Rising {
         self.value.load(Ordering::SeqCst)
     }
 
-    /// Lets a request wait. If no question is on its way, the caller must ask for the number in the result, and report
-    /// the answer.
+    /// Adds a read to the waiters. Returns `None` if a request is in flight. Otherwise returns the number that the
+    /// caller must now request, and the responder to which it must give the answer.
     fn ask(self: &Arc<Self>, wanted: u64, waker: Waker) -> Option<(u64, Responder<Option<u64>>)> {
         let mut asking = self.asking.lock();
         asking.wanted = asking.wanted.max(wanted);

@@ -1,19 +1,24 @@
-//! What a store knows of the cluster's role (M8).
+//! What a store knows of the cluster's role: primary or standby (M8).
+//!
+//! A standby takes writes only from its replicator, which copies them from the primary. The *epoch* is a timestamp that
+//! changes with the role and with each new replicator, and so fences the earlier writers. The role comes from the
+//! coordinator together with the safe points.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use types::{SafePoints, Timestamp};
 
-/// The refusal of a client's write. Our client knows it by this text, so the text never changes.
+/// The error with which a standby refuses a client's write. Our client recognises this text, so it must never change.
 pub const STANDBY: &str = "RY-TXN-024: this cluster is a standby, and takes no writes: use the primary cluster";
 
 #[derive(Default)]
 pub(crate) struct KnownRole {
-    /// The txn safe point and the epoch of the newest answer. A recovery may lose the epoch, but raises the point.
+    /// The txn safe point and the epoch of the coordinator's newest answer. Answers are ordered by the safe point
+    /// first, because a recovery of the coordinator may lose the epoch, but always raises the safe point.
     newest: Mutex<(Timestamp, Timestamp)>,
     epoch: AtomicU64,
-    /// The epoch that a prewrite must name: zero in a primary.
+    /// The epoch that a prewrite must name. It is zero in a primary cluster.
     writer: AtomicU64,
 }
 
@@ -23,7 +28,7 @@ impl KnownRole {
         if *newest < (*txn, role.epoch) {
             *newest = (*txn, role.epoch);
             self.writer.store(if role.is_standby() { role.epoch.0 } else { 0 }, Ordering::SeqCst);
-            // Last: a request that sees the epoch relies on the refusals.
+            // Store the epoch last: a request that sees it relies on older writers being refused already.
             self.epoch.store(role.epoch.0, Ordering::SeqCst);
         }
     }

@@ -1,5 +1,9 @@
-//! The state that all region leaders of a store share: the safe points, the queue of tasks, the memory for locks, the
-//! floor, the journal, and the metrics.
+//! The state that all regions of a store share: the safe points, the cluster's role, the queue of tasks for the store,
+//! the memory limits for locks, the state for watches and leases, and the metrics.
+//!
+//! There are three safe points. Below the *txn safe point*, no transaction may read or lock. At or below the *GC safe
+//! point*, overwritten versions may be gone. The *history point* takes the place of both for etcd's keys, and follows
+//! etcd's compaction.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -21,7 +25,7 @@ use crate::role::KnownRole;
 use crate::seals::Seals;
 use crate::tasks::{LayerTask, TaskQueue};
 
-/// Most tasks that wait. A further one fails, and its request asks again.
+/// The most tasks in the queue. A further task fails, and its request queues it again later.
 const MAX_TASKS: usize = 16 << 10;
 
 /// The transactional layer of one store. Cheap to clone; clones are the same layer.
@@ -49,12 +53,13 @@ struct LayerState {
 }
 
 impl Mvcc {
-    /// A layer that knows no safe point yet. Most requests wait until the store serves the layer's queue.
+    /// Returns a layer that knows no safe point yet, and the queue of its tasks. The store must serve that queue, or
+    /// most requests wait for ever.
     pub fn new(metrics: TxnMetrics) -> (Self, TaskQueue) {
         Self::with_bounds(metrics, LockBounds::default())
     }
 
-    /// The same with other bounds for the locks in memory.
+    /// Like `new`, but with other limits for the locks in memory.
     pub fn with_bounds(metrics: TxnMetrics, bounds: LockBounds) -> (Self, TaskQueue) {
         let (sender, queue) = mpsc::channel(MAX_TASKS);
         let (gc_safe_point, txn_safe_point, history_point) = Default::default();
@@ -81,18 +86,20 @@ impl Mvcc {
         (Self(Arc::new(state)), queue)
     }
 
-    /// Takes safe points from the oracle, and the role. Older ones change nothing.
+    /// Takes the safe points and the cluster's role from an answer of the coordinator. Older values change nothing.
     pub fn learn(&self, safe_points: SafePoints) {
-        // First: no GC pass may delete a version that a read of this store can still ask for (T18).
+        // Raise the txn safe point before the GC safe point. Otherwise GC could delete a version while this store still
+        // accepts reads of it (T18).
         let points = SafePoints { txn: safe_points.txn.max(safe_points.gc), ..safe_points };
         self.0.txn_safe_point.fetch_max(points.txn.0, Ordering::SeqCst);
         self.0.history_point.fetch_max(points.oldest_kept().0, Ordering::SeqCst);
         self.0.gc_safe_point.fetch_max(safe_points.gc.0, Ordering::SeqCst);
-        // Last: a promotion has ended the history, and no older transaction may write after it.
+        // Learn the role last. The promotion of a standby raises the safe points, and no older transaction may write
+        // once the store accepts writes.
         self.0.role.learn(&points);
     }
 
-    /// The newest safe points that the store knows, without the role.
+    /// Returns the newest safe points that the store knows. The role in the result is not filled in.
     pub fn safe_points(&self) -> SafePoints {
         let gc = Timestamp(self.0.gc_safe_point.load(Ordering::SeqCst));
         let history = Some(Timestamp(self.0.history_point.load(Ordering::SeqCst)));
@@ -104,24 +111,24 @@ impl Mvcc {
         &self.0.role
     }
 
-    /// The oldest timestamp of the reads and heartbeats that were served since the last call. Background calls do not
-    /// count (T19).
+    /// Returns the oldest timestamp of the reads and heartbeats that were served since the last call. The store holds
+    /// the GC safe point back for it. Background calls do not count (T19).
     pub fn take_oldest_used(&self) -> Option<Timestamp> {
         Some(Timestamp(self.0.oldest_used.swap(u64::MAX, Ordering::Relaxed))).filter(|oldest| oldest.is_finite())
     }
 
-    /// Whether each range delete at this store leaves versions, so that watches show it (W16). A new layer says so,
-    /// because only a server has an entrance for range deletes.
+    /// Returns whether each range delete at this store leaves delete versions, so that watches show it (W16). The
+    /// default is `true`, because only a server accepts the range deletes that leave none.
     pub fn keeps_range_deletes(&self) -> bool {
         self.0.keeps_range_deletes.load(Ordering::Relaxed)
     }
 
-    /// Tells the layer how the store's entrance treats range deletes. Call it before the first request.
+    /// Tells the layer whether the store's range deletes leave versions. Call this before the first request.
     pub fn set_keeps_range_deletes(&self, keeps: bool) {
         self.0.keeps_range_deletes.store(keeps, Ordering::Relaxed);
     }
 
-    /// Gives the layer the procedures of commands. Only the first call counts.
+    /// Gives the layer the stored procedures that a `Command` can call. Only the first call counts.
     pub fn set_procedures(&self, procedures: Procedures) {
         self.0.procedures.get_or_init(|| procedures);
     }
@@ -141,12 +148,12 @@ impl Mvcc {
         &self.0.seals
     }
 
-    /// The layer's metrics.
+    /// Returns the layer's metrics.
     pub fn metrics(&self) -> &TxnMetrics {
         &self.0.metrics
     }
 
-    /// The table of a new tenure.
+    /// Returns an empty lock table for a region whose leadership begins. It shares the store's memory limits.
     pub(crate) fn lock_table(&self) -> LockTable {
         LockTable::new(self.0.index_budget.clone(), self.0.unstored_budget.clone(), Arc::clone(&self.0.metrics))
     }
@@ -160,8 +167,9 @@ impl Mvcc {
     }
 
     pub(crate) fn note_used(&self, timestamp: Timestamp) {
-        // Most reads are newer than the oldest one, and then do not write the shared word.
-        // A barrier for a read of the history would stop all GC (E15).
+        // Most reads are newer than the oldest one, and so need not write to the shared atomic.
+        // A read below the txn safe point is one of etcd's history. It does not count, because a service safe point at
+        // such an old timestamp would stop all GC (E15).
         if timestamp.0 < self.0.oldest_used.load(Ordering::Relaxed) && timestamp >= self.safe_points().txn {
             self.0.oldest_used.fetch_min(timestamp.0, Ordering::Relaxed);
         }
@@ -175,10 +183,10 @@ impl Mvcc {
         self.0.range_deletes.lock()
     }
 
-    /// Queues a task. A task that finds no place is dropped, which tells its responder.
+    /// Queues a task for the store. If the queue is full, the task is dropped, and its responder reports a failure.
     pub(crate) fn queue(&self, task: LayerTask) {
         let refused = self.0.queue.lock().try_send(task);
-        // After the lock: the responder may queue another task.
+        // Drop a refused task after the mutex is released: its responder may queue another task.
         drop(refused);
     }
 }

@@ -1,5 +1,8 @@
-//! Work that needs the timestamp oracle (TSO) or another region. A request queues a task and waits; the store runs the
-//! task.
+//! Work that needs the timestamp oracle (TSO) or another region. This crate does no IO, so a request queues a task and
+//! waits, and the store runs the task.
+//!
+//! A *command* is a call of a stored procedure, and a *group* is a group commit of such calls. The *resolver* is the
+//! store's own code for ending a transaction at its primary key.
 
 use std::fmt;
 use std::time::Duration;
@@ -13,55 +16,57 @@ use types::{RegionDescriptor, RequestError, RequestHeader, Responder, SafePoints
 
 use crate::message::{Answer, Request};
 
-/// The stream of a layer's tasks. A dropped responder tells the layer that its task has failed, and the layer asks
-/// again.
+/// The stream of a layer's tasks. A dropped responder tells the layer that its task has failed, and the layer queues
+/// the task again.
 pub type TaskQueue = mpsc::Receiver<LayerTask>;
 
 /// Work that the store does for the layer.
 #[derive(Debug)]
 pub enum LayerTask {
-    /// Ask the oracle for a timestamp and the safe points. Both questions must leave after this task was taken (T10,
-    /// T17).
+    /// Get a timestamp and the safe points from the TSO. Both requests must be sent after this task was taken from the
+    /// queue, because the answer to an earlier request may be too old (T10, T17).
     Sync(Responder<Option<(Timestamp, SafePoints)>>),
-    /// End a transaction at its primary key, and tell its outcome (T14).
+    /// End a transaction at its primary key, and report its outcome (T14).
     Resolve(Resolve, Responder<Option<Outcome>>),
     /// Run a command in the next group of its region (N2).
     Command(Box<QueuedCommand>),
-    /// Ask the oracle for the commit timestamps of a group. The question must leave after this task was taken (N3).
+    /// Get the commit timestamps of a group from the TSO. The request must be sent after this task was taken from the
+    /// queue, so that the timestamps follow real time (N3).
     Timestamps {
-        /// How many.
+        /// The number of consecutive timestamps.
         count: u32,
-        /// All must lie above this one.
+        /// All timestamps must lie above this one.
         above: Timestamp,
-        /// Gets the last one, within [`ORACLE_PATIENCE`].
+        /// Receives the last of the timestamps, within [`ORACLE_PATIENCE`].
         responder: Responder<Option<Timestamp>>,
     },
-    /// Serve `News` or `Poll` (W11).
+    /// Serve `News` or `Poll`, the requests that a watch sends to a whole store (W11).
     Serve(Box<StoreCall>),
-    /// Have the leader of a follower's region close the region (V10).
+    /// Ask a region's leader to close a timestamp, for reads at this follower (V10). Each write that commits at or
+    /// below a closed timestamp is present already, as a version or as a lock.
     Close {
         /// The region, as the follower has it.
         region: RegionDescriptor,
-        /// The largest timestamp of the reads that wait.
+        /// The largest timestamp of the waiting reads.
         wanted: Timestamp,
-        /// Gets the timestamp at which the region is closed. It is below `wanted` if the oracle has not got so far.
+        /// Receives the closed timestamp. It is below `wanted` if the TSO has not reached `wanted` yet.
         responder: Responder<Option<Timestamp>>,
     },
-    /// Send the edge of a wait to the graph, and withdraw the edge after the wait (T16).
+    /// Send a lock wait to the deadlock detector, and withdraw it when the wait ends (T16).
     Detect {
-        /// The wait.
+        /// The wait, as an edge of the wait-for graph.
         edge: WaitForEntry,
-        /// Gets the cycle that the edge closes, which is empty in most cases.
+        /// Receives the cycle that the edge closes. The list is empty if there is no deadlock.
         responder: Responder<Option<Vec<WaitForEntry>>>,
         /// Completes, with an error, when the wait ends.
         ended: oneshot::Receiver<()>,
     },
 }
 
-/// How long a group keeps its latches for the oracle.
+/// How long a group waits for its commit timestamps from the TSO. It keeps its latches meanwhile.
 pub const ORACLE_PATIENCE: Duration = Duration::from_secs(1);
 
-/// A command, and its caller.
+/// A command that waits for its group, with the way back to its caller.
 #[derive(Debug)]
 pub struct QueuedCommand {
     /// What the caller knows of the region.
@@ -70,17 +75,17 @@ pub struct QueuedCommand {
     pub timeout: Option<Duration>,
     /// The command.
     pub command: CommandRequest,
-    /// Gets the answer.
+    /// Receives the answer.
     pub responder: Responder<Result<Answer, RequestError>>,
 }
 
-/// A request that is for the store, and its caller.
+/// A request that is addressed to the store and not to a region, with the way back to its caller.
 pub struct StoreCall {
     /// The request.
     pub request: Request,
-    /// The memory for its answer.
+    /// Reserves memory for the answer.
     pub room: Room,
-    /// Gets the answer.
+    /// Receives the answer.
     pub responder: Responder<Result<Answer, RequestError>>,
 }
 
@@ -93,29 +98,29 @@ impl fmt::Debug for StoreCall {
 /// A transaction that the resolver must end.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Resolve {
-    /// Its primary key, plain.
+    /// The transaction's primary key, not encoded.
     pub primary: Bytes,
-    /// Its start timestamp.
+    /// The transaction's start timestamp.
     pub start_ts: Timestamp,
-    /// What is wanted.
+    /// How the transaction is to be ended.
     pub goal: Goal,
 }
 
 /// How the resolver ends a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Goal {
-    /// Its client has given up. Roll the primary key back, even with an async lock, unless the key is committed.
+    /// The client has given up. Roll the primary key back, even if it has an async commit lock, unless it is committed.
     RollBack,
-    /// Its async lock has expired. Commit it if all its locks exist, and otherwise roll it back. The primary key comes
-    /// first.
+    /// An async commit lock has expired. Commit the transaction if all its locks exist, and otherwise roll it back. The
+    /// primary key is changed first, and its answer is the outcome.
     Decide,
 }
 
 /// How a transaction has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It is committed at this timestamp.
+    /// The transaction is committed at this timestamp.
     Committed(Timestamp),
-    /// It will never commit.
+    /// The transaction will never commit.
     RolledBack,
 }

@@ -1,5 +1,8 @@
-//! What the layer remembers within one tenure, the leadership of a range in one term: max_ts and its sync (T9, T10),
-//! the locks (T28, T30), the waiters, and the graph of waits (T16).
+//! What a region's leader keeps in memory during one *tenure*, the leadership of a range in one term: max_ts (T9), the
+//! lock table (T28, T30), the lock waits and the deadlock detector (T16), and some caches.
+//!
+//! A new tenure does not know which timestamps were read at earlier leaders. So it first does a *sync*: it gets a
+//! timestamp and the safe points from the TSO, and raises max_ts to that timestamp (T10).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -24,16 +27,19 @@ use crate::waiters::Waiters;
 #[derive(Default)]
 pub struct Memory {
     reads: Arc<Reads>,
-    /// The region's rows.
+    /// The region's range, in encoded keys.
     pub(crate) range: KeyRange,
     pub(crate) locks: LockTable,
     pub(crate) range_locks: RangeLocks,
+    /// The leases whose keep-alives this leader answers from memory.
     pub(crate) credits: Credits,
+    /// Which stores track the expiry of leases, and which of them revokes a lease.
     pub(crate) reapers: Reapers,
     pub(crate) waiters: Waiters,
     pub(crate) graph: Mutex<Graph>,
+    /// The caches for scans: ranges without a live key (*gaps*), and cached counts of keys.
     pub(crate) gaps: Arc<Gaps>,
-    /// Only in the memory of a follower.
+    /// The state for follower reads. A leader has `None`.
     pub(crate) replica: Option<Replica>,
 }
 
@@ -41,13 +47,14 @@ pub struct Memory {
 struct Reads {
     /// The largest timestamp at which the range may have been read.
     max_ts: AtomicU64,
-    /// The oracle's newest answer. Unlike max_ts it cannot lie in the future (T11).
+    /// The timestamp of the last sync. Unlike max_ts, it cannot lie ahead of the TSO (T11).
     given: AtomicU64,
-    /// A command runs only if its start timestamp lies above this timestamp (N5).
+    /// A call of a stored procedure runs only if its start timestamp lies above this one. That stops the late copy of a
+    /// call whose caller has given it up (N5).
     fence: AtomicU64,
     /// Whether max_ts covers the reads of earlier tenures.
     is_synced: AtomicBool,
-    /// The requests that wait for the oracle; `None` while no question is on its way.
+    /// The requests that wait for a sync. It is `None` while no sync is in flight.
     asking: Mutex<Option<Vec<Waker>>>,
 }
 
@@ -56,8 +63,8 @@ impl Memory {
         Self { range, locks: mvcc.lock_table(), ..Self::default() }
     }
 
-    /// The memory of a follower. It sees no write, so it keeps no locks, gaps or tallies. V10 and V11 take the place of
-    /// the sync.
+    /// Returns the memory of a follower. No write passes through it, so it keeps no locks and no caches for scans. It
+    /// counts as synced, because a follower gets its closed timestamp and its safe points in other ways (V10, V11).
     pub(crate) fn of_replica() -> Self {
         let reads = Arc::new(Reads { is_synced: true.into(), ..Reads::default() });
         let min_rows = u64::MAX;
@@ -68,7 +75,8 @@ impl Memory {
         memory.with_gap_bounds(GapBounds { min_rows, tally_keys, ..GapBounds::default() })
     }
 
-    /// The pessimistic locks that the end of this tenure would lose: each row with its encoded lock (T30).
+    /// Returns the pessimistic locks that exist only in this memory, and that the end of the tenure would lose (T30).
+    /// Each item is an encoded key with its encoded lock.
     pub fn unstored_locks(&self) -> Vec<(Bytes, Bytes)> {
         self.locks.unstored(&KeyRange::all())
     }
@@ -87,19 +95,19 @@ impl Memory {
         }
     }
 
-    /// The timestamp of the last sync.
+    /// Returns the timestamp of the last sync.
     pub(crate) fn given(&self) -> Timestamp {
         Timestamp(self.reads.given.load(Ordering::SeqCst))
     }
 
-    /// Notes a read. A read at `MAX` promises nothing about later commits.
+    /// Notes a read at a timestamp. A read at `MAX` is ignored, because it promises nothing about later commits.
     pub(crate) fn raise_max_ts(&self, timestamp: u64) {
         if Timestamp(timestamp).is_finite() {
             self.reads.max_ts.fetch_max(timestamp, Ordering::SeqCst);
         }
     }
 
-    /// The memory of a new tenure with other bounds for its gaps and tallies.
+    /// Sets other limits for the caches of scans. Call this on a new memory, because it empties these caches.
     #[must_use]
     pub fn with_gap_bounds(mut self, bounds: GapBounds) -> Self {
         self.gaps = Arc::new(Gaps::new(bounds));
@@ -110,7 +118,8 @@ impl Memory {
         self.reads.is_synced.load(Ordering::SeqCst)
     }
 
-    /// Asks the oracle, unless a question is on its way. The waker is used after an answer, and not after a failure.
+    /// Starts a sync, unless one is in flight. The waker is called after a success. After a failure it is not, so the
+    /// request retries only after its pause.
     pub(crate) fn sync(&self, mvcc: &Mvcc, waker: Waker) {
         let mut asking = self.reads.asking.lock();
         if let Some(wakers) = &mut *asking {
@@ -126,7 +135,7 @@ impl Memory {
                 reads.max_ts.fetch_max(timestamp.0, Ordering::SeqCst);
                 reads.given.fetch_max(timestamp.0, Ordering::SeqCst);
                 reads.fence.fetch_max(timestamp.0, Ordering::SeqCst);
-                // Last: a request that sees the flag relies on all of these.
+                // Set the flag last: a request that sees it relies on all the values above.
                 reads.is_synced.store(true, Ordering::SeqCst);
             }
             let wakers = reads.asking.lock().take();

@@ -1,4 +1,9 @@
-//! Reads the versions and values of a snapshot.
+//! Reads the versions and values of keys from a snapshot.
+//!
+//! A *row* is an encoded key. Its *records* are its versions and rollbacks in the column family `write`, the newest
+//! first. A *long value* lies in the column family `default`, and not in its version. A record that changes no value
+//! may have a *last change*: a timestamp that lets a reader seek directly to the previous put or delete. A request
+//! reads in *slices*: a short first one, and further ones on a worker for long reads.
 
 use bytes::Bytes;
 use engine::{EngineError, IterRange};
@@ -11,14 +16,14 @@ use crate::key;
 use crate::record::{Entry, Kind, Record};
 use crate::tasks::Outcome;
 
-/// Deleted entries that one move passes in a request's first slice. With more, the request continues on a worker for
-/// long reads.
+/// The most tombstones that one move of a cursor passes in a request's first slice. With more, the request continues on
+/// a worker for long reads.
 pub(crate) const QUICK_DEAD: u64 = 4096;
-/// So many steps of a cursor cost about one seek.
+/// This many steps of a cursor cost about as much as one seek.
 const STEPS_PER_SEEK: usize = 8;
 
-/// A cursor pays off from so many long values on. It reads each value that it passes, so it ends at a large one, and
-/// after so many bytes.
+/// The limits of `load_values`. A cursor is cheaper than single gets from `CURSOR_VALUES` long values on. But it reads
+/// each value that it passes, so it stops at a value above `CURSOR_VALUE_BYTES`, and after `CURSOR_BYTES` in all.
 const CURSOR_VALUES: usize = 8;
 const CURSOR_VALUE_BYTES: usize = 16 << 10;
 const CURSOR_BYTES: usize = 4 << 20;
@@ -51,12 +56,13 @@ pub(crate) struct History {
     pub(crate) newest_record: Option<Timestamp>,
 }
 
-/// The stored keys of one turn.
+/// Reads versions from the snapshot of one evaluation.
 #[derive(Clone, Copy)]
 pub(crate) struct Versions<'a>(pub(crate) &'a Turn<'a>);
 
 impl<'a> Versions<'a> {
-    /// Reads from the newest version down, because a transaction with an early start may have a late commit.
+    /// Returns what has happened to a row since `start_ts`. Reads from the newest record down, because a transaction
+    /// with an early start may have a late commit.
     pub(crate) fn history(self, row: &[u8], start_ts: Timestamp) -> Result<History, ReadError> {
         let end =
             start_ts.0.checked_sub(1).map_or_else(|| key::behind(row), |before| key::commit(row, Timestamp(before)));
@@ -80,19 +86,21 @@ impl<'a> Versions<'a> {
         Ok(history)
     }
 
-    /// The newest put or delete at or before a timestamp.
+    /// Returns the newest put or delete at or before a timestamp.
     pub(crate) fn visible(self, row: &[u8], at: Timestamp) -> Result<Option<Version>, ReadError> {
         first_data(&mut self.row_cursor(key::commit(row, at), key::behind(row))?, row)
     }
 
-    /// The newest put or delete, and the timestamp of the newest record of any kind, or zero.
+    /// Returns the row's newest put or delete, and the timestamp of its newest record of any kind. That timestamp is
+    /// zero if the row has no record.
     pub(crate) fn newest(self, row: &[u8]) -> Result<(Option<Version>, Timestamp), ReadError> {
         let mut cursor = self.row_cursor(key::commit(row, Timestamp::MAX), key::behind(row))?;
         let newest = cursor.key().map(parts).transpose()?.map_or(Timestamp::ZERO, |(_, timestamp, _)| timestamp);
         Ok((first_data(&mut cursor, row)?, newest))
     }
 
-    /// The last change for a new record at a key of `write`. Zero if the row has no put or delete behind that key.
+    /// Returns the last change for a new record that will be written at the key `stored`. The result is zero if the row
+    /// has no older put or delete.
     pub(crate) fn last_change(self, row: &[u8], stored: &Bytes) -> Result<Timestamp, ReadError> {
         let mut cursor = self.writer_cursor(stored.clone(), key::behind(row))?;
         while let Some((stored, value)) = cursor.entry() {
@@ -107,7 +115,8 @@ impl<'a> Versions<'a> {
         Ok(Timestamp::ZERO)
     }
 
-    /// The records with their keys whose last change would lead a reader past a new put or delete at this timestamp.
+    /// Returns the records whose last change would make a reader skip a new put or delete at `commit_ts`, each with its
+    /// stored key. The caller must correct them.
     pub(crate) fn leading_past(self, row: &[u8], commit_ts: Timestamp) -> Result<Vec<(Bytes, Entry)>, ReadError> {
         let mut cursor = self.writer_cursor(key::commit(row, Timestamp::MAX), key::commit(row, commit_ts))?;
         let mut found = Vec::new();
@@ -121,7 +130,7 @@ impl<'a> Versions<'a> {
         Ok(found)
     }
 
-    /// The value of a put.
+    /// Returns the value of a put, from the record itself or from the column family `default`.
     pub(crate) fn value(self, row: &[u8], record: Record) -> Result<Bytes, ReadError> {
         match record.value {
             Some(value) => Ok(value),
@@ -136,8 +145,9 @@ impl<'a> Versions<'a> {
         }
     }
 
-    /// Puts long values into their records, which come in the order of their rows. A step of a cursor costs much less
-    /// than a get. Where steps do not suffice, the values are left to [`value`](Self::value).
+    /// Reads the long values of many records with one cursor, and puts them into the records. These must be sorted by
+    /// row. A step of a cursor costs much less than a get. If the values lie too far apart, this stops early, and
+    /// leaves the rest to [`value`](Self::value).
     pub(crate) fn load_values(self, records: Vec<(&Bytes, &mut Record)>) -> Result<(), ReadError> {
         let [(first, _), .., (last, _)] = &records[..] else { return Ok(()) };
         if records.len() < CURSOR_VALUES {
@@ -161,21 +171,22 @@ impl<'a> Versions<'a> {
             steps -= 1;
             moved = cursor.forward();
         }
-        // A get passes no dead entries.
+        // If the cursor has given up among tombstones, the gets do the rest: a get passes no tombstones.
         if matches!(moved, Err(ReadError::Engine(EngineError::Unfinished))) { Ok(()) } else { moved }
     }
 
-    /// A cursor over many rows.
+    /// Opens a cursor over many rows.
     pub(crate) fn cursor(self, family: ColumnFamily, range: KeyRange) -> Result<Cursor<'a>, ReadError> {
         self.0.iter(family, self.options(range))
     }
 
-    /// A cursor at the first of some keys of one row in `write`.
+    /// Opens a cursor over some records of one row, and puts it on the first of them.
     fn row_cursor(self, start: Bytes, end: Bytes) -> Result<Cursor<'a>, ReadError> {
         self.open_row(self.options(KeyRange { start, end }))
     }
 
-    /// The same for a batch that is half built, and so cannot go on in another slice.
+    /// Like `row_cursor`, but passes any number of tombstones. This is for a writer whose batch is half built, and
+    /// which therefore cannot go on in another slice.
     fn writer_cursor(self, start: Bytes, end: Bytes) -> Result<Cursor<'a>, ReadError> {
         self.open_row(IterRange { max_dead: 0, ..self.options(KeyRange { start, end }) })
     }
@@ -193,18 +204,18 @@ impl<'a> Versions<'a> {
     }
 }
 
-/// The parts of a key in `write`: see [`key::version`].
+/// Splits a key of the column family `write`: see [`key::version`].
 pub(crate) fn parts(stored: &[u8]) -> Result<(&[u8], Timestamp, bool), ReadError> {
     key::version(stored).ok_or_else(|| damaged(stored))
 }
 
-/// A key of `write` with its value: the timestamp, and what happened then.
+/// Decodes a key and a value of the column family `write` into the timestamp and the record.
 fn entry(stored: &[u8], value: &[u8]) -> Result<(Timestamp, Entry), ReadError> {
     let (_, timestamp, is_rollback) = parts(stored)?;
     Ok((timestamp, Entry::decode(value, is_rollback)?))
 }
 
-/// The plain key of a stored row.
+/// Decodes a stored row into the key that the client knows.
 pub(crate) fn plain(row: &[u8]) -> Result<Bytes, ReadError> {
     key::decode(row).ok_or_else(|| damaged(row))
 }
@@ -214,7 +225,7 @@ fn damaged(stored: &[u8]) -> ReadError {
         .into()
 }
 
-/// A row at a timestamp.
+/// The state of a row at a timestamp.
 pub(crate) struct RowState {
     /// The newest put or delete at or before the timestamp.
     pub(crate) version: Option<Version>,
@@ -233,8 +244,9 @@ pub(crate) fn read_row(cursor: &mut Cursor<'_>, row: &[u8], at: Timestamp) -> Re
     Ok(RowState { version: first_data(cursor, row)?, has_newer })
 }
 
-/// The same from the row's last key, and the cursor ends before the row. `None` if the row has so many keys that a seek
-/// is quicker. The cursor meets the oldest version first, so each one is copied into `buffer`.
+/// Like `read_row`, but backwards: the cursor stands on the row's last key, and ends before the row. Returns `None` if
+/// the row has too many records, so that the caller's seek is quicker. The cursor meets the oldest version first, and
+/// cannot know whether a newer one follows. So each version is copied into `buffer`.
 pub(crate) fn read_row_back(
     cursor: &mut Cursor<'_>,
     row: &[u8],
@@ -268,7 +280,7 @@ fn first_data(cursor: &mut Cursor<'_>, row: &[u8]) -> Result<Option<Version>, Re
         if let Entry::Data(record) = entry {
             return Ok(Some(Version { commit_ts: timestamp, record }));
         }
-        // The cursor must move forward.
+        // Follow a last change only if it is older than its record, so that the cursor always moves forward.
         match entry.last_change().filter(|last_change| *last_change < timestamp) {
             Some(last_change) => cursor.seek(&key::commit(row, last_change))?,
             None => cursor.forward()?,

@@ -1,6 +1,7 @@
 //! Lock waits: the requests at one leader that wait for the lock of another transaction (T16).
 //!
-//! A request joins under its row's latch, and a command removes a lock under the same latch. So no wake-up is missed.
+//! A request joins under the latch of its row (its encoded key), and a lock is removed under the same latch. So no
+//! wake-up is missed. The *oldest* waiter is the one with the smallest start timestamp.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,29 +14,31 @@ use parking_lot::Mutex;
 use proto::deadlock::WaitForEntry;
 use types::Instant;
 
-/// The time for which the oldest waiter of a key has a start on the others.
+/// When a lock is released, the oldest waiter is woken at once, and the others at least this much later.
 const HEAD_START: Duration = Duration::from_millis(20);
 
-/// So many waiters follow the oldest one together. Each further waiter comes one head start later: only one request
-/// gets the lock, and the repeats of all others would stand before its commit at the row's latch.
+/// This many waiters are woken together, one `HEAD_START` after the oldest one. Each further waiter comes another
+/// `HEAD_START` later. Only one request gets the lock, and the retries of all others would queue at the row's latch,
+/// ahead of the winner's commit.
 const WOKEN_TOGETHER: u32 = 16;
 
-/// Row, start timestamp, and a number for requests of one transaction.
+/// The sort key of a waiter: its row, its start timestamp, and a number that tells requests of one transaction apart.
 type Place = (Bytes, u64, u64);
 
 struct Waiter {
     edge: WaitForEntry,
-    /// Such a waiter may be part of a deadlock, so its edge must soon name the next holder.
+    /// Whether the waiter's transaction holds other locks. It may then be part of a deadlock, so it is woken early, to
+    /// tell the deadlock detector about the lock's next holder.
     holds_locks: bool,
     since: Instant,
     waker: Waker,
 }
 
-/// The waiters, by row and age.
+/// The waiters of one region, by row and age, with the counter that numbers them.
 #[derive(Clone, Default)]
 pub(crate) struct Waiters(Arc<Mutex<(BTreeMap<Place, Waiter>, u64)>>);
 
-/// A request's place among the waiters, until it is dropped.
+/// Keeps a request among the waiters until it is dropped.
 pub(crate) struct Joined {
     waiters: Waiters,
     place: Place,
@@ -60,7 +63,8 @@ impl Waiters {
         Joined { waiters: self.clone(), place, gauge: gauge.clone() }
     }
 
-    /// The lock of a row is about to go. A woken request evaluates after that write, because it needs the latch.
+    /// Wakes the waiters of a row whose lock is about to be removed. A woken request needs the row's latch, so it runs
+    /// only after that write.
     pub(crate) fn wake(&self, row: &Bytes, now: Instant) {
         let wakers: Vec<(Waker, bool)> = {
             let waiters = &self.0.lock().0;
@@ -80,7 +84,7 @@ impl Waiters {
         }
     }
 
-    /// Any lock may be about to go.
+    /// Wakes all waiters. A range delete calls this, because it may remove any lock.
     pub(crate) fn wake_all(&self) {
         let wakers: Vec<Waker> = self.0.lock().0.values().map(|waiter| waiter.waker.clone()).collect();
         wakers.iter().for_each(Waker::wake);

@@ -1,4 +1,7 @@
-//! Reads of a store's data that need no leadership of a region.
+//! Reads of a store's local data that need no leadership of a region.
+//!
+//! Watches read their values in this way. So does the *last known* read: when a `serializable` read of etcd gets no
+//! answer from the cluster, the gateway takes the newest version that its own store has (E4).
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -15,7 +18,7 @@ use crate::versions::{Version, Versions};
 
 const LAST_KNOWN_SOURCE: &str = "raftyard_last_known";
 
-/// The store's side of a turn that reads all regions in one slice, and never waits.
+/// The stand-in for the store in a read outside of any region. Such a read runs in one piece, and never waits.
 struct WholeStore(RefCell<Room>);
 
 struct NoWait;
@@ -50,7 +53,8 @@ pub(crate) fn read<T>(data: &dyn StateRead, room: Room, work: impl FnOnce(&Turn<
     work(&Turn::new(&RegionDescriptor::default(), data, &WholeStore(RefCell::new(room))))
 }
 
-/// Asks a store for its newest value of a key, which may have any age (E4). The call must name no region.
+/// Returns a request for a store's newest value of a key, which may be stale by any time (E4). The call must name no
+/// region.
 pub fn last_known_request(key: Bytes) -> Request {
     let context = Some(Context { request_source: LAST_KNOWN_SOURCE.to_owned(), ..Default::default() });
     GetRequest { context, key, version: Timestamp::MAX.0, need_commit_ts: true }.into()
@@ -60,7 +64,8 @@ pub(crate) fn wants_last_known(request: &GetRequest) -> bool {
     request.context.as_ref().is_some_and(|context| context.request_source == LAST_KNOWN_SOURCE)
 }
 
-/// Each stored version was once true. But "not found" proves nothing: the replica may just be cleared for a snapshot.
+/// Returns the newest local value of a key that has no lock. Each stored version was the true value at some time. But
+/// "not found" proves nothing: the replica may just have been cleared for a raft snapshot.
 pub(crate) fn last_known(store: &dyn Local, key: &[u8], room: Room) -> Result<GetResponse, ReadError> {
     let row = key::encode(key);
     let unknown = GetResponse { not_found: true, ..Default::default() };
