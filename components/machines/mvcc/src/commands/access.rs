@@ -1,4 +1,8 @@
-//! What each request declares, and which timestamps raise max_ts (T9).
+//! What each request *declares* before its snapshot: the rows (encoded keys) that it latches, or the rows for whose
+//! writers it waits. This file also says which timestamps of a request raise max_ts (T9).
+//!
+//! A writer declares `blocks_from`, and a reader declares `at`. The reader waits for a writer that holds the latch of
+//! one of its rows if `blocks_from <= at`.
 //!
 //! A reader raises max_ts here, before it looks at the latches. A prewrite reads max_ts in its evaluation, after it has
 //! its latches. So the prewrite sees the reader's timestamp, or the reader waits for the prewrite.
@@ -17,20 +21,22 @@ use crate::message::{Answer, Request};
 use crate::state::Mvcc;
 use crate::tenure::Memory;
 
-/// No row, and no wait.
+/// The declaration of a request that reads no row, and waits for no writer.
 pub(super) const NOTHING: Access = Access::Read { rows: Vec::new(), at: 0 };
-/// A search for rows that are latched afterwards.
+/// The declaration of a search without latches, which waits for no writer. The request latches the rows that it finds
+/// in a later step.
 pub(super) const SEARCH: Access = Access::Scan { ranges: Vec::new(), at: 0 };
 
-/// A writer with this moment blocks no read of values. Only a range lock and a new epoch wait for it (A3, M9).
+/// A writer with this `blocks_from` blocks no read of values. Only two requests wait for it, because they must see all
+/// locks: a new advisory range lock (A3), and the listing of locks for a new epoch of a standby (M9).
 const RANGE_LOCKS_ONLY: u64 = u64::MAX;
 
-/// The moment at which a read waits for writers.
+/// Returns the `at` for a read at a timestamp. Even a read at `MAX` stays below `RANGE_LOCKS_ONLY`.
 fn moment(timestamp: u64) -> u64 {
     timestamp.min(RANGE_LOCKS_ONLY - 1)
 }
 
-/// The rows of a scan. A reverse scan names its upper end first.
+/// Returns the range of rows that a scan reads. A reverse scan has its upper end in `start_key`.
 pub(super) fn scan_range(scan: &ScanRequest) -> KeyRange {
     if scan.reverse {
         key::encode_range(&scan.end_key, &scan.start_key)
@@ -51,6 +57,7 @@ pub(super) fn encode_ranges(ranges: &[kvrpcpb::KeyRange]) -> Vec<KeyRange> {
     ranges.iter().map(|range| key::encode_range(&range.start_key, &range.end_key)).collect()
 }
 
+/// Raises max_ts for a request, and returns its declaration.
 pub(super) fn declare(mvcc: &Mvcc, memory: &Memory, request: &Request, progress: &mut CommandProgress) -> Access {
     read_timestamps(request).into_iter().for_each(|timestamp| memory.raise_max_ts(timestamp));
     if progress.rows.is_empty() {
@@ -71,8 +78,8 @@ pub(super) fn declare(mvcc: &Mvcc, memory: &Memory, request: &Request, progress:
         Request::ScanLock(scan) => Access::Scan { ranges: vec![listed_range(scan)], at: moment(scan.max_version) },
         Request::Validate(validate) => Access::Scan { ranges: encode_ranges(&validate.ranges), at: validate.commit_ts },
         Request::Changes(changes) => Access::Scan { ranges: vec![changes_range(changes)], at: changes.at_ts },
-        // A two-phase commit takes its timestamp from the oracle after this write, and so after each read that misses
-        // the write.
+        // Readers need not wait for the prewrite of a two-phase commit. Its commit timestamp comes from the TSO after
+        // this write, and so lies above each read that misses the write.
         Request::Prewrite(prewrite) => {
             let computes = prewrite.use_async_commit || prewrite.try_one_pc;
             Access::Write { rows, blocks_from: Some(if computes { prewrite.start_version } else { RANGE_LOCKS_ONLY }) }
@@ -82,17 +89,19 @@ pub(super) fn declare(mvcc: &Mvcc, memory: &Memory, request: &Request, progress:
             Access::Scan { ranges: encode_ranges(&lock.ranges), at: RANGE_LOCKS_ONLY }
         }
         Request::Retire(retire) => {
-            // Before the look at the latches, like max_ts (N5).
+            // Raise the fence before the look at the latches, like max_ts. The retired call of a stored procedure then
+            // either sees the fence and does not run, or holds its latches and is waited for (N5).
             memory.raise_fence(retire.start_ts);
             Access::Scan { ranges: encode_ranges(&retire.ranges), at: retire.start_ts }
         }
         Request::Seal(seal) => {
-            // Before the look at the latches too (X17).
+            // A seal invalidates the older tickets, which allow a put to attach a key to a lease. Raise it before the
+            // look at the latches, so that such a put is either refused or waited for (X17).
             seal.leases.iter().for_each(|lease| mvcc.seals().raise(*lease, Timestamp(seal.start_ts)));
-            // A command with an older ticket may have any start timestamp.
+            // A put with an older ticket may have any start timestamp, so wait for the writers at all timestamps.
             Access::Read { rows, at: moment(if planted!("seal-passes-latch") { seal.start_ts } else { u64::MAX }) }
         }
-        // These block readers only to save them the answer "locked".
+        // A commit or a rollback makes readers wait only to save them the error "locked".
         Request::Commit(commit) => Access::Write { rows, blocks_from: Some(commit.start_version) },
         Request::BatchRollback(rollback) => Access::Write { rows, blocks_from: Some(rollback.start_version) },
         Request::ResolveLock(_) | Request::PessimisticRollback(_) if rows.is_empty() => SEARCH,
@@ -120,19 +129,21 @@ pub(super) fn declare(mvcc: &Mvcc, memory: &Memory, request: &Request, progress:
     }
 }
 
-/// Whether a request is the traffic of a transaction. A region that only sees upkeep loads no index (T28).
+/// Returns whether a request should load the leader's in-memory index of locks. Only the reads and writes of
+/// transactions do, so a region that sees only background work spends no memory on it (T28).
 pub(super) fn wants_index(request: &Request) -> bool {
     use Request::{BatchGet, Get, Group, PessimisticLock, Prewrite, Scan};
     matches!(request, Get(_) | BatchGet(_) | Scan(_) | Prewrite(_) | PessimisticLock(_) | Group(_))
 }
 
-/// A request's view of the locks, just before its snapshot (T28).
+/// Copies what a reader needs from the leader's lock table. Call this just before the request's snapshot (T28).
 pub(super) fn view(memory: &Memory, request: &Request, progress: &CommandProgress) -> LockView {
     let rows = &progress.rows;
     let table = &memory.locks;
     let reading = |stored| LockView::of_reader(stored, Vec::new());
     let listing = |range: KeyRange| {
-        // In this order: a lock may move from the memory to the engine, and never back.
+        // Copy the in-memory locks first. A lock may move from memory to the engine, and never back, so this order
+        // misses none.
         let unstored = table.unstored(&range);
         LockView::of_reader(table.stored_in(&[range]), unstored)
     };
@@ -153,13 +164,14 @@ pub(super) fn view(memory: &Memory, request: &Request, progress: &CommandProgres
     }
 }
 
-/// Whether a request need not see all of its keys before its first write (T25).
+/// Returns whether a request may latch its keys part by part, because it need not check all of them before its first
+/// write (T25).
 fn begins_with_a_part(request: &Request) -> bool {
     use Request::{BatchRollback, CheckSecondaryLocks, PessimisticRollback, ResolveLock};
     matches!(request, BatchRollback(_) | CheckSecondaryLocks(_) | PessimisticRollback(_) | ResolveLock(_))
 }
 
-/// The rows of the keys that a request names.
+/// Returns the rows of the keys that a request names.
 fn rows(request: &Request) -> Vec<Bytes> {
     let encode = |keys: &[Bytes]| keys.iter().map(|key| key::encode(key)).collect();
     match request {
@@ -180,7 +192,8 @@ fn rows(request: &Request) -> Vec<Bytes> {
     }
 }
 
-/// The timestamps at which a request learns something that no later commit may contradict; zero for none.
+/// Returns the timestamps to which a request raises max_ts: those at which it learns something that no later commit may
+/// contradict. Unused places are zero.
 fn read_timestamps(request: &Request) -> [u64; 3] {
     let only = |timestamp| [timestamp, 0, 0];
     match request {
@@ -193,8 +206,8 @@ fn read_timestamps(request: &Request) -> [u64; 3] {
         Request::ScanLock(scan) => only(scan.max_version),
         Request::Cleanup(cleanup) => only(cleanup.start_version),
         Request::CheckSecondaryLocks(check) => only(check.start_version),
-        // max_ts rises to `current_ts`. So a late async prewrite of an expired transaction exceeds its max_commit_ts,
-        // and falls back.
+        // max_ts rises to `current_ts` too. So a late async prewrite of an expired transaction exceeds its
+        // `max_commit_ts`, and falls back to two-phase commit.
         Request::CheckTxnStatus(check) => [check.lock_ts, check.current_ts, check.caller_start_ts],
         Request::Prewrite(prewrite)
             if prewrite.mutations.iter().any(|mutation| matches!(mutation.op(), Op::Insert | Op::CheckNotExists)) =>
@@ -213,8 +226,9 @@ fn read_timestamps(request: &Request) -> [u64; 3] {
 }
 
 impl Request {
-    /// The largest timestamp that the request claims to have from the oracle; zero if there is none (T11). A
-    /// `min_commit_ts` is one above such a timestamp.
+    /// Returns the largest timestamp that the request claims to have from the TSO, or zero. The server checks it,
+    /// because an invented timestamp in the future would raise max_ts (T11). A `min_commit_ts` may be one above a
+    /// timestamp from the TSO, so it counts as one less.
     pub fn newest_timestamp(&self) -> Timestamp {
         let before = |min_commit_ts: u64| min_commit_ts.saturating_sub(1);
         let others = match self {
@@ -222,7 +236,7 @@ impl Request {
                 [prewrite.start_version, prewrite.for_update_ts, before(prewrite.min_commit_ts)]
             }
             Self::PessimisticLock(lock) => [lock.start_version, lock.for_update_ts, before(lock.min_commit_ts)],
-            // A computed commit timestamp is one above a timestamp from the oracle too.
+            // A commit timestamp that a leader has computed may also be one above a timestamp from the TSO.
             Self::Commit(commit) => [commit.start_version, before(commit.commit_version), 0],
             Self::ResolveLock(resolve) => {
                 let newest = resolve.txn_infos.iter().map(|info| info.txn.max(before(info.status))).max();
@@ -246,8 +260,8 @@ impl Request {
 }
 
 impl Answer {
-    /// The timestamp just below the commit that the answer tells of; zero if it tells of none. When the oracle has
-    /// given this one, each new transaction sees the commit (T11).
+    /// Returns `commit_ts - 1` for the commit that the answer reports, or zero if it reports none. The server holds the
+    /// answer until the TSO has reached this timestamp, so that each new transaction sees the commit (T11).
     pub fn newest_timestamp(&self) -> Timestamp {
         let commit_ts = match self {
             Self::Prewrite(prewrite) => prewrite.one_pc_commit_ts.max(prewrite.min_commit_ts),

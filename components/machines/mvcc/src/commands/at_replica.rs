@@ -1,4 +1,12 @@
-//! A read at a follower: what comes before and after its usual evaluation (V9 to V12).
+//! A read at a follower: the checks before and after the evaluation that a leader would do too (V9 to V12).
+//!
+//! Before the read, the follower's data must be *closed* at the read's timestamp: each write that commits at or below
+//! it is there, as a version or as a lock. For that the leader closes the range, and the follower then *catches up*: it
+//! applies all committed entries (V10).
+//!
+//! After the read, the follower must know that GC has removed no version that the read needed. A *sweep* is a raft
+//! entry that deletes versions. So the read is checked against safe points that were requested from the TSO after the
+//! last sweep in its snapshot (V11).
 
 use std::time::Duration;
 
@@ -12,13 +20,15 @@ use crate::range_deletes::BACKUP_SOURCE;
 use crate::replica::Replica;
 use crate::state::Mvcc;
 
-/// A read waits so long for the leader and the oracle. Then the leader serves it better.
+/// The longest time that a read waits for the leader and the TSO. After that it gets `NotLeader`, and the client asks
+/// the leader.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// A read waits for two answers as a rule: the question that was on its way, and its own. It needs both for V10, and
-/// again for V11.
+/// The most waits of one read. It usually waits for two answers: that to a request which was in flight already, and
+/// that to its own request. This happens once for the closed timestamp, and once for the safe points.
 const MOST_WAITS: u8 = 6;
 
-/// The timestamp of a read that its client has allowed at a follower, and that a statement can cover.
+/// Returns the timestamp of a read that a follower may serve, or `None` for any other request. The client must have
+/// allowed a follower read or a stale read. A read at `MAX` is excluded, because no closed timestamp reaches it.
 pub(super) fn timestamp(request: &Request) -> Option<Timestamp> {
     let (context, version) = match request {
         Request::Get(get) => (&get.context, get.version),
@@ -27,21 +37,21 @@ pub(super) fn timestamp(request: &Request) -> Option<Timestamp> {
         _ => return None,
     };
     let context = context.as_ref().filter(|context| context.replica_read || context.stale_read)?;
-    // The other levels pass locks, or look above the timestamp. Only a leader knows the range deletes that a backup
-    // must hear of (K10).
+    // Only snapshot isolation is served: the other levels ignore locks, or look above the timestamp. A backup must hear
+    // of range deletes, which only the leader knows (K10).
     let is_plain = context.isolation_level == IsolationLevel::Si as i32 && context.request_source != BACKUP_SOURCE;
     Some(Timestamp(version)).filter(|at| is_plain && at.is_finite())
 }
 
-/// How far a read has come under one range guard.
+/// The progress of a read at a follower. It begins anew if the follower's range changes.
 #[derive(Default)]
 pub(super) struct ReplicaRead {
-    /// The statement for the present snapshot.
+    /// The timestamp at which the present snapshot is closed.
     closed: Timestamp,
-    /// While the follower catches up for this read: the statement that holds afterwards.
+    /// While the follower catches up for this read, the timestamp at which its data will be closed afterwards.
     awaited: Option<Timestamp>,
     has_caught_up: bool,
-    /// An answer that waits for the safe points, with the count of sweeps after its snapshot.
+    /// An answer that waits for the safe points, with the count of sweeps that was taken after its snapshot.
     unchecked: Option<(Answer, u64)>,
     waits: u8,
     gives_up_at: Option<Instant>,
@@ -57,7 +67,8 @@ pub(super) struct AtReplica<'a> {
 }
 
 impl ReplicaRead {
-    /// Notes the statement, before the snapshot. A later statement may need entries that the snapshot lacks.
+    /// Notes the follower's closed timestamp. Call this before the snapshot: a later closed timestamp may rest on
+    /// entries that the snapshot lacks.
     pub(super) fn prepare(&mut self, replica: &Replica) {
         if let Some(closed) = self.awaited.take() {
             self.has_caught_up = true;
@@ -66,7 +77,8 @@ impl ReplicaRead {
         self.closed = replica.closed();
     }
 
-    /// `read` is the evaluation that a leader would do. After [`Step::Again`] it must begin anew.
+    /// Takes the next step of the read. `read` is the evaluation that a leader would do. After [`Step::Again`] the
+    /// store lets the follower catch up, and the caller must reset the progress of `read`.
     pub(super) fn evaluate(
         &mut self,
         here: AtReplica<'_>,
@@ -85,7 +97,8 @@ impl ReplicaRead {
             return self.wait(here, |waker| replica.close(mvcc, turn.region(), at, waker));
         }
         match read()? {
-            // The lock may have gone long ago, and the client would resolve it again and again (V12).
+            // Catch up before a lock is reported. The leader may have removed it long ago, and the client would resolve
+            // it again and again (V12).
             Step::Answer(answer) if !self.has_caught_up && is_locked(&answer) => Ok(self.catch_up(self.closed)),
             Step::Answer(answer) => self.check_sweeps(here, answer, turn.sweeps()),
             step => Ok(step),
@@ -97,15 +110,15 @@ impl ReplicaRead {
         Step::Again
     }
 
-    /// Gives the answer if no sweep in its snapshot has passed its timestamp (V11). The answer waits, so new sweeps
-    /// cannot starve it.
+    /// Returns the answer if GC has removed no version that the read needed (V11). If newer safe points are needed to
+    /// know that, the answer is kept and the read is not repeated. So new sweeps cannot starve it.
     fn check_sweeps(&mut self, here: AtReplica<'_>, answer: Answer, sweeps: u64) -> Result<Step<Answer>, ReadError> {
         let AtReplica { mvcc, replica, at, .. } = here;
         if !replica.covers(sweeps) && !planted!("replica-ignores-sweep") {
             self.unchecked = Some((answer, sweeps));
             return self.wait(here, |waker| replica.cover(mvcc, sweeps, waker));
         }
-        // After the look at the count: the safe points may have come since the evaluation.
+        // Read the safe point only now, after the check of the count: it may have risen since the evaluation.
         if at < mvcc.safe_points().txn {
             return Err(here.refuse());
         }

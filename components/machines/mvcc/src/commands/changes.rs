@@ -1,7 +1,12 @@
-//! `Changes`: one page of the versions between two timestamps, for a watch (W11).
+//! Serves `Changes`: one page of the versions between two timestamps, for a watch (W11).
 //!
-//! The request is an ordinary scan at V, so its rows are closed at V (T4, T9). The locks of the same snapshot say how
-//! far they are resolved. Each page stands alone: the next one has another snapshot, and may come from another tenure.
+//! The request is an ordinary scan at `at_ts`. It raises max_ts and waits for running writers, so each write that
+//! commits at or below `at_ts` is in its snapshot, as a version or as a lock (T4, T9). The locks of that snapshot then
+//! give the resolved ts. Each page stands alone: the next one has another snapshot, and may come from another leader.
+//!
+//! A *row* is an encoded key. The *journal* is the store's in-memory list of the recent versions in watched ranges.
+//! Where it reaches back far enough, the scan skips the rows that it does not list. A request reads in *slices*: a
+//! short first one, and then a long one on a worker for long reads.
 
 use bytes::Bytes;
 use layer::{Cursor, ReadError, Step};
@@ -16,20 +21,20 @@ use crate::record::Record;
 use crate::versions::{Version, parts, pass, plain, read_row};
 use crate::{history, key};
 
-/// A page ends before the row of a further lock. That bounds its time.
+/// The most locks that one page reads. The page ends before the row of a further lock, which bounds its time.
 const MAX_PAGE_LOCKS: usize = 4096;
-/// A slice begins with a look at so many entries of the journal.
+/// At its start, a slice looks through at most this many entries of the journal for changed rows.
 const SHORT_LOOK: usize = 1024;
-/// After so many unchanged rows in a row, a long look is cheaper than the scan.
+/// After this many consecutive unchanged rows, a long look through the journal is cheaper than the scan.
 const SPARSE_ROWS: usize = 256;
 
-/// A page between two slices.
+/// The state of a page between two slices.
 pub(super) struct Page {
-    /// Its `next_key` is where the page ends, unless it gets full before.
+    /// The answer so far. Its `next_key` is where the page ends, unless the page gets full earlier.
     response: ChangesResponse,
     /// The rows that are still to be read.
     rest: KeyRange,
-    /// The versions of the first of these rows are done up to this timestamp.
+    /// The versions of the first row of `rest` are done up to this timestamp.
     done: Timestamp,
     /// The bytes that the page may still take.
     room: usize,
@@ -40,11 +45,11 @@ pub(super) fn changes(
     request: &ChangesRequest,
     page: &mut Option<Box<Page>>,
 ) -> Evaluated<ChangesResponse> {
-    // A continued read has passed this check on the same snapshot.
+    // A later slice has passed this check already, on the same snapshot.
     if !context.turn.is_long() {
         context.await_sync()?;
-        // W14: a sweep may remove a delete at the safe point itself, and a cursor inside a commit timestamp still needs
-        // such deletes.
+        // GC may remove a delete at the safe point itself. A watch that resumes among the changes of one commit
+        // timestamp still needs such deletes, so it needs the history from one timestamp earlier (W14).
         let needed = needed(request);
         planted!("history-off-by-one", needed = Timestamp(request.after_ts));
         let is_kept = history::encloses(&request.start_key, &request.end_key);
@@ -52,7 +57,7 @@ pub(super) fn changes(
         if needed < oldest {
             return Ok(Step::Answer(ChangesResponse { oldest_ts: oldest.0, ..ChangesResponse::default() }));
         }
-        // Also for a background call: a watch that is read keeps its history (T19).
+        // Hold the GC safe point back although this is a background call: an active watch keeps its history (T19).
         context.mvcc.note_used(needed);
     }
     let page = match page {
@@ -65,7 +70,7 @@ pub(super) fn changes(
         page.read_named(context, request)?
     }
     if !page.rest.is_empty() {
-        // The first slice is short. A page ends with the first long one.
+        // The first slice is short, so the page goes on in one long slice. After that it ends, even if it has room.
         if page.room > 0 && !context.turn.is_long() {
             return Ok(Step::More);
         }
@@ -78,7 +83,7 @@ pub(super) fn changes(
     Ok(Step::Answer(std::mem::take(&mut page.response)))
 }
 
-/// The request needs the history above this timestamp.
+/// Returns the timestamp above which the request needs all versions.
 fn needed(request: &ChangesRequest) -> Timestamp {
     Timestamp(request.after_ts.saturating_sub(request.after_key.is_some().into()))
 }
@@ -87,7 +92,8 @@ fn wants_versions(request: &ChangesRequest, resolved_ts: u64) -> bool {
     resolved_ts >= request.after_ts && (!request.wants_all || resolved_ts >= request.at_ts)
 }
 
-/// Gives the journal the whole rows of a page, so that no other watch scans them again (W22).
+/// Gives the journal the versions of the rows that a page has read completely, so that no other watch scans them again
+/// (W22).
 fn backfill(context: Context<'_>, request: &ChangesRequest, page: &ChangesResponse) {
     let has_first_row = request.start_key_done_ts == 0;
     let start = if has_first_row { request.start_key.clone() } else { successor(&request.start_key) };
@@ -101,7 +107,7 @@ fn backfill(context: Context<'_>, request: &ChangesRequest, page: &ChangesRespon
 }
 
 impl Page {
-    /// Reads the locks.
+    /// Begins a page: reads the locks of its range, and computes the resolved ts from them.
     fn begin(context: Context<'_>, request: &ChangesRequest) -> Result<Self, ReadError> {
         let at = Timestamp(request.at_ts);
         let mut rest = key::encode_range(&request.start_key, &request.end_key);
@@ -128,11 +134,13 @@ impl Page {
         Ok(Self { response, rest, done: Timestamp(request.start_key_done_ts), room })
     }
 
-    /// Reads until the end of the rows, of the room, or of the slice. `rest` is then empty, or begins at a row.
+    /// Reads versions until the rows end, the page is full, or the slice is over. `rest` is then empty, or begins at a
+    /// row.
     fn scan(&mut self, context: Context<'_>, request: &ChangesRequest) -> Result<(), ReadError> {
         let own = self.rest.intersect(&context.turn.region().range);
         let resolved = Timestamp(self.response.resolved_ts);
-        // In each slice: while the page has waited for its worker, other pages may have filled the journal (W22).
+        // Look at the journal in each slice: while the page has waited for its worker, other pages may have filled the
+        // journal (W22).
         let journal = if request.is_snapshot { None } else { Some(context.mvcc.journal()) };
         let look = |most| journal.and_then(|journal| journal.candidates(&own, needed(request), resolved, most));
         let listed = look(SHORT_LOOK);
@@ -173,7 +181,7 @@ impl Page {
         Ok(())
     }
 
-    /// The same for a request that names its versions.
+    /// Like `scan`, but reads only the versions that the request lists by key and commit timestamp.
     fn read_named(&mut self, context: Context<'_>, request: &ChangesRequest) -> Result<(), ReadError> {
         let own = self.rest.intersect(&context.turn.region().range);
         let wanted = request.after_ts..=self.response.resolved_ts;
@@ -206,7 +214,7 @@ impl Page {
         self.room == 0 || context.turn.is_slice_over()
     }
 
-    /// Adds the row's value at the page's timestamp, if it has one.
+    /// Adds the row's value at the page's resolved ts, if it has one. This serves the initial snapshot of a watch.
     fn read_pair(
         &mut self,
         context: Context<'_>,
@@ -221,7 +229,8 @@ impl Page {
         }
     }
 
-    /// Adds the row's wanted versions, the oldest first. Returns whether the row has ended.
+    /// Adds the row's wanted versions, the oldest first. Returns `false` if the page or the slice has ended inside the
+    /// row.
     fn read_versions(
         &mut self,
         context: Context<'_>,
@@ -240,11 +249,11 @@ impl Page {
         };
         let newest = data_version(stored, value)?;
         cursor.forward()?;
-        // Most rows have only one wanted record, and need no seek.
+        // Most rows have only one record in the wanted interval, and need no seek.
         if !cursor.key().is_some_and(is_above(after)) {
             return newest.map_or(Ok(()), |version| self.add(context, request, row, version)).map(|()| true);
         }
-        // The newest record is stored first, so the cursor goes back.
+        // The newest record is stored first, so the cursor goes backwards from the oldest wanted one.
         cursor.seek_for_prev(&key::commit(row, after))?;
         let done_before = self.done;
         while let Some((stored, value)) = cursor.entry().filter(|(stored, _)| stored.starts_with(row)) {
@@ -257,7 +266,8 @@ impl Page {
             match data_version(stored, value)? {
                 _ if commit_ts <= after => {}
                 Some(version) => self.add(context, request, row, version)?,
-                // A rollback at the timestamp of a version lies behind that version, and so comes before it here.
+                // This record changes no value. A version with the same timestamp may still follow, because a rollback
+                // is stored after it and the cursor goes backwards. So only the timestamps below are done.
                 None => self.done = Timestamp(commit_ts.0 - 1),
             }
             cursor.back()?;
@@ -282,7 +292,7 @@ impl Page {
         };
         let bytes = change_bytes(&change);
         context.turn.take_room(bytes)?;
-        // Only after the reads: an unfinished read is repeated in the next slice.
+        // Note the progress only after the reads: a read that gives up is repeated in the next slice.
         self.room = self.room.saturating_sub(bytes);
         self.done = commit_ts;
         self.response.changes.push(change);
@@ -290,7 +300,7 @@ impl Page {
     }
 }
 
-/// An entry of `write`, if it is a put or a delete.
+/// Decodes an entry of the column family `write`. Returns `None` unless it is a put or a delete.
 fn data_version(stored: &[u8], value: &[u8]) -> Result<Option<Version>, ReadError> {
     let (_, commit_ts, is_rollback) = parts(stored)?;
     let is_data = !is_rollback && Record::kind_of(value)?.is_data();

@@ -1,4 +1,8 @@
-//! How a client ends its transaction: commit and rollback. The primary key decides (T14).
+//! Serves the requests that end a transaction: `Commit`, `BatchRollback` and `Cleanup`.
+//!
+//! The primary key decides, so no secondary key may be rolled back while its primary can still commit (T14). If the
+//! request does not have the primary key, the store's *resolver* ends the transaction there first. A *row* is an
+//! encoded key. A request that does not fit into one raft entry is written in several batches (T25).
 
 use layer::Step;
 use proto::kvrpcpb::{
@@ -15,7 +19,8 @@ use crate::tasks::{Goal, Outcome, Resolve};
 use crate::versions::plain;
 use crate::{errors, key};
 
-/// Checks all keys before its first batch, which has the primary key (T25).
+/// Turns the transaction's locks into versions. All keys are checked before the first batch. If the request has the
+/// primary key, the first batch has it too, so a crash between two batches leaves the transaction decided (T25).
 pub(super) fn commit(
     context: Context<'_>,
     request: &CommitRequest,
@@ -28,7 +33,8 @@ pub(super) fn commit(
     let mut left = Vec::new();
     for (at, row) in progress.rows.iter().enumerate() {
         match context.own_lock(row, start_ts)? {
-            // A reader at or above this timestamp has passed the lock.
+            // A reader has pushed `min_commit_ts` and has ignored the lock. So the client needs a later commit
+            // timestamp.
             Some(lock) if lock.kind != Kind::Pessimistic && commit_ts < lock.min_commit_ts => {
                 let start_ts = start_ts.0;
                 let attempted_commit_ts = commit_ts.0;
@@ -50,9 +56,12 @@ pub(super) fn commit(
             None => match versions.history(row, start_ts)?.own {
                 Some(Outcome::Committed(_)) => {}
                 Some(Outcome::RolledBack) | None => {
-                    // The version may be collected, and "not found" would make the client run its transaction again
-                    // (T18). A rollback record proves no more: a status check writes one where the version was. After
-                    // the recovery of a coordinator only the txn safe point bounds the earlier GC passes.
+                    // At or below the safe point, GC may have removed the version of a committed transaction. "Lock not
+                    // found" would make the client run that transaction again, so it gets a final error (T18).
+                    // A rollback record proves nothing there either: a status check writes one when it finds no
+                    // version.
+                    // Compare with the txn safe point: after the recovery of a coordinator, only that one bounds the
+                    // earlier GC passes.
                     context.await_sync()?;
                     let safe_point = context.mvcc.safe_points().txn;
                     let is_old = start_ts <= safe_point;
@@ -73,8 +82,8 @@ fn is_primary(row: &[u8], lock: &Lock) -> bool {
     lock.kind != Kind::Pessimistic && key::encode(&lock.primary) == row
 }
 
-/// Some clients roll back after a commit with an unknown outcome. So a prewritten secondary goes only with its primary,
-/// or after it.
+/// Rolls the transaction back at the request's keys. Some clients roll back after a commit with an unknown outcome. So
+/// a prewritten secondary is rolled back only together with its primary, or after it.
 pub(super) fn roll_back(
     context: Context<'_>,
     request: &BatchRollbackRequest,
@@ -82,7 +91,7 @@ pub(super) fn roll_back(
 ) -> Evaluated<BatchRollbackResponse> {
     let start_ts = Timestamp(request.start_version);
     let versions = context.versions();
-    // A row without a lock is still untouched.
+    // Collect the rows that still need a rollback, each with the transaction's lock if it has one.
     let mut open = Vec::new();
     for row in &progress.rows {
         match context.own_lock(row, start_ts)? {
@@ -103,14 +112,15 @@ pub(super) fn roll_back(
     {
         let primary = key::encode(&lock.primary);
         let outcome = if progress.rows.contains(&primary) {
-            // The leader may die after the first batch (T25).
+            // Put the primary key into the first batch, because the leader may die after that batch (T25).
             open.sort_by_key(|(row, _)| **row != primary);
             Outcome::RolledBack
         } else {
             context.resolved(&mut progress.resolving, question(lock, Goal::RollBack))?
         };
         if let Outcome::Committed(commit_ts) = outcome {
-            // Locks that find no space stay for their readers.
+            // The primary is committed, so commit these locks too. Those that do not fit into the batch stay, and their
+            // next readers resolve them.
             for (row, lock) in open.iter().filter_map(|(row, lock)| Some((row, lock.as_ref()?))) {
                 changes.add(|changes| changes.commit(row, lock, commit_ts))?;
             }
@@ -123,7 +133,7 @@ pub(super) fn roll_back(
     for (row, lock) in open {
         changes.add(|changes| match &lock {
             Some(lock) => changes.roll_back(row, lock),
-            // A prewrite may still be on its way.
+            // A prewrite may still be on its way, and the rollback record will refuse it.
             None => changes.forbid(row, start_ts),
         })?;
         if changes.is_full() {
@@ -133,8 +143,8 @@ pub(super) fn roll_back(
     Ok(progress.write_part(changes, left, Some(BatchRollbackResponse::default())))
 }
 
-/// The status check of old clients: rolls an expired lock back, and tells the commit timestamp of a committed
-/// transaction.
+/// Serves `Cleanup`, the status check of old clients. Rolls an expired lock back, or returns the commit timestamp of a
+/// committed transaction.
 pub(super) fn clean_up(
     context: Context<'_>,
     request: &CleanupRequest,
@@ -150,7 +160,7 @@ pub(super) fn clean_up(
         }
         Some(lock) => {
             let outcome = if lock.is_async {
-                // With all its locks the transaction is committed, and its client may know that.
+                // If all locks of an async commit exist, it is committed, and its client may have been told so.
                 context.resolved(&mut progress.resolving, question(&lock, Goal::Decide))?
             } else if lock.kind != Kind::Pessimistic && lock.primary != request.key {
                 context.resolved(&mut progress.resolving, question(&lock, Goal::RollBack))?

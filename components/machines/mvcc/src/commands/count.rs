@@ -1,5 +1,8 @@
-//! The first part of a scan that only counts keys: it adds up the known tallies, reads the rows between them, and
-//! leaves new tallies (G5).
+//! The first part of a scan that only counts keys, as etcd's `count` needs (G5).
+//!
+//! The leader keeps *cached counts*. Each says how many keys of a range had a value at a timestamp, and lists the rows
+//! (encoded keys) that have changed since. A count adds these up, corrects them by their changed rows, and reads only
+//! the rows between them. It leaves new cached counts for the next request.
 
 use std::sync::Arc;
 
@@ -19,37 +22,39 @@ use crate::record::Lock;
 use crate::tenure::Memory;
 use crate::versions::{Version, plain};
 
-/// What a count keeps between its slices.
+/// What a count keeps between its slices, the pieces in which a long read is evaluated.
 pub(super) struct Count {
     watch: TallyWatch,
     range: KeyRange,
-    /// Whether the history point counts for all keys of the range (E15).
+    /// Whether the range has only etcd's keys, whose versions stay until etcd's compaction (E15).
     is_kept: bool,
-    /// The most keys to read.
+    /// The most keys to read. Keys that come from cached counts are not limited.
     max_read: u64,
-    /// The keys that were read, and those that tallies have given.
+    /// How many keys were counted by reading them.
     pub(super) read: u64,
+    /// How many keys were taken from cached counts.
     pub(super) tallied: u64,
-    /// The tally of the last keys, which may still grow.
+    /// The cached count for the keys that were counted last. It may still grow.
     open: Option<(Arc<Tally>, Source)>,
-    /// The new tallies of this slice.
+    /// The new cached counts of this slice.
     found: Vec<Arc<Tally>>,
     is_over: bool,
 }
 
+/// Where a cached count comes from.
 #[derive(Clone, Copy, PartialEq)]
 enum Source {
-    /// All rows were read.
+    /// This request has read all its rows.
     Rows,
-    /// The tenure has this tally.
+    /// The leader had it already, and it is unchanged.
     Known,
-    /// A known tally was corrected, or joined with its neighbour.
+    /// The leader had it, and this request has corrected it, or has joined it with its neighbour.
     Renewed,
 }
 
 impl Count {
-    /// `None` unless a scan counts, forward and on a snapshot that later commits cannot change (T9). Must be called
-    /// after max_ts is raised, and before the snapshot.
+    /// Begins a count. Returns `None` unless the scan asks for one, goes forward, and reads a snapshot that later
+    /// commits cannot change (T9). Call this after max_ts is raised, and before the snapshot.
     pub(super) fn of(memory: &Memory, request: &ScanRequest) -> Option<Box<Self>> {
         let at = Timestamp(request.version);
         let is_isolated = || request.context.as_ref().is_none_or(|sent| sent.isolation_level() == IsolationLevel::Si);
@@ -69,8 +74,8 @@ impl Count {
         }))
     }
 
-    /// Counts keys off the start of `rest`: up to its end, to a lock that matters to the reader, or to the most keys.
-    /// False if the slice is over first.
+    /// Counts keys from the start of `rest`, and moves that start along. Stops at the end of `rest`, at a lock that
+    /// matters to the reader, or after `max_read` keys. Returns `false` if the slice is over before that.
     pub(super) fn run(
         &mut self,
         context: Context<'_>,
@@ -101,12 +106,13 @@ impl Count {
         if self.is_over {
             self.close();
         }
-        // After each slice, so even a count that times out helps the next one.
+        // Hand the new cached counts over after each slice, so that even a count that times out helps the next one.
         self.watch.leave(std::mem::take(&mut self.found), context.mvcc.shared_by_gaps());
         Ok(self.is_over)
     }
 
-    /// A known tally at the reader's timestamp. `None` if its range must be read.
+    /// Brings a cached count to the reader's timestamp, by reading its changed rows. Returns `None` if its whole range
+    /// must be read.
     fn correct(
         &self,
         context: Context<'_>,
@@ -114,14 +120,16 @@ impl Count {
         known: &Arc<Tally>,
     ) -> Result<Option<(Arc<Tally>, Source)>, ReadError> {
         let is_too_new = known.newest > reader.at && !planted!("tally-for-older-reader");
-        // A count whose range ends inside of a tally reads that part. So a tally that has grown is divided.
+        // A count whose range ends inside a cached count must read that part. So a cached count that has grown large is
+        // read again, which divides it.
         if is_too_new || known.keys > 2 * self.watch.bounds().tally_keys {
             return Ok(None);
         }
         if known.changed.is_empty() {
             return Ok(Some((Arc::clone(known), Source::Known)));
         }
-        // The correction is a read at the tally's timestamp, so T18 holds for it: a check after the snapshot.
+        // The correction reads the changed rows at the old timestamp of the cached count. GC must not have passed that
+        // timestamp, and this is checked after the snapshot, as for any read (T18).
         if known.at < history::oldest(context.mvcc.safe_points(), self.is_kept) && !planted!("tally-below-safe-point") {
             return Ok(None);
         }
@@ -148,7 +156,8 @@ impl Count {
         Ok(Some((Arc::new(tally), Source::Renewed)))
     }
 
-    /// Adds a tally to the count. Small neighbours become one, or the tallies of deleted keys would pile up.
+    /// Adds a cached count to the result. Small neighbours are joined, or the cached counts of deleted keys would pile
+    /// up.
     fn take(&mut self, tally: Arc<Tally>, source: Source, at: Timestamp) {
         self.tallied += tally.keys;
         let size = self.watch.bounds().tally_keys;
@@ -166,7 +175,8 @@ impl Count {
         }
     }
 
-    /// Reads rows from the start of `rest`, at most up to `end`, and until their tally is full. Gives the new rest.
+    /// Reads rows from the start of `rest`, at most up to `end`, and until their cached count is full. Returns what
+    /// remains of `rest`.
     fn read_chunk(
         &mut self,
         context: Context<'_>,
@@ -203,11 +213,11 @@ impl Count {
             let new =
                 || Tally { range: part.clone(), keys: 0, at: reader.at, newest: chunk.newest, changed: Vec::new() };
             let open = Arc::make_mut(&mut self.open.get_or_insert_with(|| (Arc::new(new()), Source::Rows)).0);
-            // A copy: a row shares the buffer of its chunk.
+            // Copy the key: a row shares a buffer with the other rows of its chunk, and would keep it alive.
             open.range.end = Bytes::copy_from_slice(&part.end);
             open.keys += keys;
             open.newest = open.newest.max(chunk.newest);
-            // One row above the bound suffices to refuse the tally.
+            // The cache refuses a count with too many changed rows. One row above its limit is enough for that.
             let room = (self.watch.bounds().max_changed_rows + 1).saturating_sub(open.changed.len());
             changed.retain(|row| part.contains(row));
             changed.sort();
@@ -217,8 +227,8 @@ impl Count {
         Ok(behind(rest, &part.end))
     }
 
-    /// Ends the open tally. A few keys at an end of the range become none: they would replace the tally that reaches
-    /// across that end, and small ranges need none.
+    /// Ends the open cached count, and keeps it if it is new. A few keys at either end of the request's range are not
+    /// cached: they would replace a cached count that reaches across that end, and small ranges need none.
     fn close(&mut self) {
         let Some((tally, source)) = self.open.take() else { return };
         let is_edge = tally.range.start == self.range.start || tally.range.end == self.range.end;
@@ -233,13 +243,13 @@ impl Count {
     }
 }
 
-/// Whether a row's lock blocks the reader, or is its newest version.
+/// Returns whether a row's lock blocks the reader, or is known to be committed and so counts as the newest version.
 fn matters(reader: &Reader<'_>, row: &[u8], lock: Option<&Lock>) -> Result<bool, ReadError> {
     let Some(lock) = lock else { return Ok(false) };
     Ok(!matches!(reader.meaning(&plain(row)?, lock), Meaning::Nothing))
 }
 
-/// The part of a range from the end of its first part on.
+/// Returns the part of a range from `end` on. An empty `end` means "unbounded", so nothing remains.
 fn behind(range: &KeyRange, end: &Bytes) -> KeyRange {
     if end.is_empty() { NO_ROWS } else { KeyRange::new(end.clone(), range.end.clone()) }
 }

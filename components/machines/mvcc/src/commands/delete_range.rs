@@ -1,4 +1,4 @@
-//! Deletes all versions and locks of a range, outside of any transaction (T15).
+//! Serves `DeleteRange`, which deletes all versions and locks of a range, outside of any transaction (T15).
 
 use bytes::Bytes;
 use engine::IterRange;
@@ -12,11 +12,11 @@ use crate::errors::abort;
 use crate::key;
 use crate::range_deletes::BACKUP_SOURCE;
 
-/// Up to so many stored keys and bytes are deleted one by one. Some applications delete many small ranges, and each
-/// range tombstone slows all reads until a compaction removes it.
+/// A range with at most this many stored keys, and bytes of keys, is deleted key by key. Some applications delete many
+/// small ranges, and each range tombstone slows all reads until a compaction removes it.
 const MOST_KEYS: usize = 1024;
 const MOST_BYTES: usize = 256 << 10;
-/// A range with so many deleted entries in a row counts as large.
+/// A range with this many consecutive tombstones counts as large, and gets a range tombstone.
 const MOST_DEAD: u64 = 16 << 10;
 
 pub(super) fn delete_range(context: Context<'_>, request: &DeleteRangeRequest) -> Evaluated<DeleteRangeResponse> {
@@ -43,7 +43,7 @@ pub(super) fn delete_range(context: Context<'_>, request: &DeleteRangeRequest) -
     Ok(Step::Write(batch, Some(DeleteRangeResponse::default())))
 }
 
-/// Aborts a backup's scan of a range that has lost keys since the backup's timestamp (K10).
+/// Aborts a backup's scan if a range delete has removed keys of its range since the backup's timestamp (K10).
 pub(super) fn check_backup(context: Context<'_>, scan: &ScanRequest) -> Result<(), Stop> {
     if scan.context.as_ref().is_none_or(|sent| sent.request_source != BACKUP_SOURCE) {
         return Ok(());
@@ -61,7 +61,7 @@ pub(super) fn check_backup(context: Context<'_>, scan: &ScanRequest) -> Result<(
     Err(abort(text).into())
 }
 
-/// A delete for each stored key of a range; `None` if there are too many.
+/// Returns a batch with a delete for each stored key of a range, or `None` if there are too many keys.
 fn few_keys(turn: &Turn<'_>, range: &KeyRange) -> Result<Option<WriteBatch>, ReadError> {
     let mut batch = WriteBatch::default();
     let mut bytes = 0;

@@ -1,10 +1,16 @@
-//! Deletes the versions that no read at or above the GC safe point can see (T20).
+//! MVCC garbage collection in one region: deletes the versions that no read at or above the GC safe point can see
+//! (T20).
 //!
-//! Of a row's keys at or below the safe point only the newest put stays. A newest delete goes last, after all versions
-//! that it hides. These keys never change, because the resolve-locks pass has resolved all older locks. So a batch
-//! needs no second look under its latches.
+//! A *row* is an encoded key, and its *records* are its versions and rollbacks. Of a row's records at or below the safe
+//! point, only the newest put or delete matters. A put stays. A delete is removed last, after all versions that it
+//! hides, or a crash in between would bring an old value back.
 //!
-//! The rows of the etcd port are collected at the history point. Their versions between both points are measured (E15).
+//! A request searches for garbage without latches, and then latches the rows and writes a batch. It need not read them
+//! again under the latches: all locks below the safe point were resolved before that point was set, so these records
+//! never change.
+//!
+//! etcd's keys are collected at the *history point*, an older safe point that follows etcd's compaction. Their versions
+//! between the two points stay, and the request measures their size (E15).
 
 use bytes::Bytes;
 use layer::{Step, Turn, WriteBatch};
@@ -17,48 +23,50 @@ use crate::key;
 use crate::record::{Kind, Record};
 use crate::versions::{parts, pass};
 
-/// The bounds of one batch.
+/// The most rows, stored keys and bytes of keys in one batch.
 const BATCH_ROWS: usize = 256;
 const BATCH_KEYS: usize = 1024;
 const BATCH_BYTES: u64 = 256 << 10;
-/// A request ends at the first row after so many bytes were read.
+/// A request that has read this many bytes ends before the next row.
 const REQUEST_BYTES: u64 = 1 << 20;
-/// A request ends within a row after so many batches. The next request then passes the deleted keys of the row again.
+/// A request ends after this many batches, even inside a row. The next request must then pass the tombstones of that
+/// row again.
 const REQUEST_BATCHES: usize = 128;
-/// After each so many bytes, a request reads only half as many long values of its row. The others count like the last.
+/// Measuring a value in the column family `default` means reading it. Each time a request has read this many bytes
+/// more, it halves the share of such values that it reads. An unread value counts with the size of the last one read.
 const MEASURED_BYTES: u64 = 16 << 20;
 
-/// One request's way through its rows.
+/// The progress of one GC request.
 #[derive(Default)]
 pub(super) struct GcPass {
     response: RegionGcResponse,
-    /// Not above the GC safe point.
+    /// The point at which etcd's keys are collected. It is not above the GC safe point.
     history_point: Timestamp,
-    /// That of the rows that have ended. The next request measures an unfinished row again.
+    /// The measured history of the finished rows. The next request measures an unfinished row again.
     history: HistorySize,
     /// The next stored key to look at; `None` before the first slice.
     position: Option<Bytes>,
     row: Option<Row>,
     garbage: Garbage,
-    /// Whether the garbage is complete for a batch, so that the next evaluation has its latches.
+    /// Whether the garbage is ready to be written, so that the next evaluation runs under its latches.
     is_full: bool,
     batches: usize,
-    /// The keys of the batch that is being written.
+    /// The number of keys in the batch that is being written. They count as deleted after its apply.
     unconfirmed_keys: u64,
     is_over: bool,
 }
 
-/// The row at the position.
+/// The state of the row that the search is in.
 #[derive(Default)]
 struct Row {
     row: Bytes,
-    /// The point at which this row is collected.
+    /// The point at which this row is collected: the GC safe point, or the history point.
     safe_point: Timestamp,
     /// Whether the newest put or delete at or below the safe point was passed.
     has_newest: bool,
-    /// That version's key, if the version is a delete.
+    /// The stored key of that newest version, if it is a delete. It is removed when the row ends.
     delete: Option<Bytes>,
-    /// The last put or delete that was measured. It hides the next one.
+    /// The timestamp of the last put or delete that was measured. The next older put becomes garbage at this timestamp.
     hidden_at: Option<Timestamp>,
     long_values: u64,
     long_value_bytes: usize,
@@ -66,7 +74,8 @@ struct Row {
 }
 
 impl Row {
-    /// Counts a record that stays, if only the history point keeps it. A rollback has no `record`.
+    /// Adds a record that stays to the row's measured history, if only the history point keeps it. For a rollback,
+    /// `record` is `None`.
     fn measure(
         &mut self,
         context: Context<'_>,
@@ -117,13 +126,13 @@ impl Garbage {
 }
 
 impl GcPass {
-    /// The rows to latch for the next evaluation; none while the GC pass searches.
+    /// Returns the rows to latch for the next evaluation. There are none during the search.
     pub(super) fn rows(&self) -> &[Bytes] {
         if self.is_full { &self.garbage.rows } else { &[] }
     }
 
     pub(super) fn evaluate(&mut self, context: Context<'_>, request: &RegionGcRequest) -> Evaluated<RegionGcResponse> {
-        // The store evaluates again only after it has applied the batch.
+        // The store evaluates the request again only after it has applied the batch, so the keys are deleted now.
         let deleted_keys = std::mem::take(&mut self.unconfirmed_keys);
         self.response.deleted_keys += deleted_keys;
         context.mvcc.metrics().swept_keys.inc_by(deleted_keys);
@@ -134,8 +143,8 @@ impl GcPass {
             return Ok(self.answer());
         }
         if self.position.is_none() {
-            // One safe point for the whole request: under a newer one, the versions before the position would have been
-            // judged differently.
+            // Use one safe point for the whole request. With a newer one in the middle of a row, the records that were
+            // passed already would have been judged differently.
             let points = context.mvcc.safe_points();
             self.response.safe_point = points.gc.0;
             self.history_point = points.oldest_kept().min(points.gc);
@@ -228,7 +237,8 @@ impl GcPass {
 
     fn delete(&mut self, turn: &Turn<'_>) -> Step<RegionGcResponse> {
         if let Err(until) = turn.admit_gc(self.garbage.bytes) {
-            // The request ends after this batch: many such waits would outlast its deadline.
+            // The disk is nearly full, so the store throttles GC. End the request after this batch: many such waits
+            // would outlast its deadline.
             self.batches = REQUEST_BATCHES;
             return Step::Wait(until);
         }

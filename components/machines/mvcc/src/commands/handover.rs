@@ -1,5 +1,5 @@
-//! The handover: in-memory pessimistic locks go through the log before a planned end of the tenure (the leadership of
-//! the range), such as a leader transfer (T27, T30).
+//! The handover: writes the in-memory (*unstored*) pessimistic locks through raft before a leader transfer, a split or
+//! a merge, which would lose them (T27, T30).
 
 use layer::{ReadError, Step};
 use types::{Growth, KeyRange};
@@ -8,13 +8,15 @@ use crate::changes::Changes;
 use crate::context::Context;
 use crate::record::Lock;
 
-/// Writes the unstored locks that fit one entry. They are stored locks at the next evaluation.
+/// Writes as many unstored locks as fit into one raft entry. The store calls this again after the write, until none is
+/// left.
 pub(super) fn hand_over(context: Context<'_>) -> Result<Step<()>, ReadError> {
     let unstored = context.memory.locks.unstored(&KeyRange::all());
     if unstored.is_empty() {
         return Ok(Step::Answer(()));
     }
-    // A full disk is a reason for a transfer, and the memory for locks bounds these writes (T8).
+    // This write must pass a full disk, because a full disk is a reason for a leader transfer. That is safe, since the
+    // memory limit for locks bounds these writes (T8).
     let mut changes = Changes::new(context, Growth::Ends);
     for (row, lock) in unstored {
         changes.add(|changes| {

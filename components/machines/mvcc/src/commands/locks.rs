@@ -1,7 +1,8 @@
-//! Commands over many locks of a region: listing them, resolving them, and releasing pessimistic ones.
+//! Serves the requests that work on many locks of a region: `ScanLock`, `ResolveLock` and `PessimisticRollback`.
 //!
-//! A request without keys searches without latches, then latches the rows that it has found and reads them again. Each
-//! such batch is atomic, and the whole request is not.
+//! A request that names no keys searches the region without latches. It then latches the rows (encoded keys) that it
+//! has found, reads them again, and writes a batch. Each batch is atomic, but the whole request is not. A long search
+//! runs in several *slices*, each with a limited amount of reading.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +24,7 @@ use crate::record::{Kind, Lock};
 use crate::tasks::Outcome;
 use crate::versions::plain;
 
-/// Most locks in one batch, and most bytes of their rows.
+/// The most locks in one batch, and the most bytes of their rows.
 const BATCH_LOCKS: usize = 256;
 const BATCH_BYTES: usize = 64 << 10;
 
@@ -36,7 +37,8 @@ enum Stopped {
     SliceOver,
 }
 
-/// Shows the locks of `rest` to a visitor while the visitor wants more. Moves the start of `rest` along.
+/// Passes the locks in `rest` to `visit`, until `visit` returns `false` or the slice is over. Moves the start of `rest`
+/// past the visited locks.
 fn visit_locks(
     context: Context<'_>,
     rest: &mut KeyRange,
@@ -62,7 +64,9 @@ pub(super) fn scan(
     progress: &mut CommandProgress,
 ) -> Evaluated<ScanLockResponse> {
     if request.epoch != 0 && progress.stage != Stage::Stands {
-        // Before the look at the latches: each writer is then refused, or is waited for (M9).
+        // The request comes from a new owner of a standby, such as a new replicator, and names its epoch. Learn that
+        // epoch before the look at the latches. Each writer of an older epoch is then either refused or waited for
+        // (M9).
         context.await_epoch(request.epoch)?;
         progress.stage = Stage::Stands;
         return Ok(Step::Again);
@@ -76,7 +80,8 @@ pub(super) fn scan(
     Ok(Step::Answer(ScanLockResponse { locks: std::mem::take(&mut progress.locks), ..ScanLockResponse::default() }))
 }
 
-/// Adds the locks of `rest` up to a start timestamp to a list. Returns whether that has ended before the slice.
+/// Adds the locks in `rest` whose start timestamp is at most `newest` to `locks`, up to `limit`. Returns `false` if the
+/// slice is over first.
 pub(super) fn list(
     context: Context<'_>,
     rest: &mut KeyRange,
@@ -121,7 +126,7 @@ pub(super) fn release(
     request: &PessimisticRollbackRequest,
     progress: &mut CommandProgress,
 ) -> Evaluated<PessimisticRollbackResponse> {
-    // A later statement of the transaction may have taken the lock again.
+    // Compare `for_update_ts` too: a later statement of the transaction may have taken the lock again.
     let is_meant = |lock: &Lock| {
         lock.kind == Kind::Pessimistic
             && lock.start_ts.0 == request.start_version
@@ -139,7 +144,8 @@ pub(super) fn release(
     )
 }
 
-/// Ends the locks that `choose` has a plan for: at the request's keys, or in the whole region.
+/// Calls `end` for each lock for which `choose` returns `Some`: at the request's keys, or without keys in the whole
+/// region.
 fn end_locks<'a, Plan, R: Default>(
     context: Context<'a>,
     progress: &mut CommandProgress,

@@ -1,4 +1,17 @@
-//! The commands, and the layer's side of the seam: which rows each request declares, and which command evaluates it.
+//! Implements the trait `Layer` for transactions, and sends each kind of request to the module that serves it.
+//!
+//! The store owns the latches, the snapshots and raft, and calls this code in four steps. For a prewrite of `a`:
+//!
+//! 1. `declare` names the row (the encoded key) of `a`, and the store latches it.
+//! 2. `prepare` runs just before the store takes a snapshot. A reader copies from the leader's lock table here.
+//! 3. `evaluate` checks for conflicts, and returns a batch with the new lock. The store writes it through raft.
+//! 4. `settle` updates the leader's lock table after the apply. The store then frees the latch, and answers.
+//!
+//! A request may pass these steps several times, for example after a wait, and `CommandProgress` keeps its state. Every
+//! batch must pass `Mvcc::run`. Otherwise the lock table would differ from the engine, and readers would miss locks.
+//!
+//! The *index* is the lock table's copy of the locks in the engine. A *group* is a group commit of calls of stored
+//! procedures.
 
 mod access;
 mod at_replica;
@@ -51,8 +64,9 @@ impl Layer for Mvcc {
         key::row(stored_key)
     }
 
-    /// A write at the etcd port is a command only within one region (E5). The prefix is shorter than a group of the
-    /// encoding, so the rows begin with it too.
+    /// A split among etcd's keys is costly, because an etcd write can use group commit only if its keys share a region
+    /// (E5). The prefix is shorter than the 8 bytes after which the key encoding inserts a marker, so rows begin with
+    /// it too.
     fn is_costly_border(row: &[u8]) -> bool {
         row.starts_with(b"etcd/")
     }
@@ -62,10 +76,10 @@ impl Layer for Mvcc {
     }
 
     fn declare(&self, memory: &Memory, request: &Request, progress: &mut CommandProgress) -> Access {
-        // A request with rows has passed the check.
+        // Check the limits only once: a request that has its rows or its group has passed the check already.
         if progress.rows.is_empty() && progress.group.is_none() {
             progress.refusal = limits::check(request).err();
-            // No write passes a follower's memory, so an index would go stale there.
+            // A follower loads no index: no write passes through its memory, so the index would go stale.
             if progress.refusal.is_none() && access::wants_index(request) && memory.replica.is_none() {
                 progress.load = memory.locks.begin_load();
             }
@@ -189,7 +203,7 @@ impl Layer for Mvcc {
 }
 
 impl Mvcc {
-    /// Evaluates a request, and turns each way in which a command can stop into a step.
+    /// Evaluates a request, and turns each way in which it can stop early into a step for the store.
     #[inline]
     fn serve(
         &self,
@@ -200,7 +214,8 @@ impl Mvcc {
     ) -> Result<Step<Answer>, ReadError> {
         let keep = match request {
             Request::PessimisticLock(lock) if pessimistic::survives_loss(lock) => Keep::All,
-            // Also if an earlier request has left the lock in memory (T31).
+            // This client would not notice the loss of its lock. So the lock is stored, even if an earlier request has
+            // left it in memory (T31).
             Request::PessimisticLock(_) => Keep::None,
             _ => Keep::Changed,
         };
@@ -208,15 +223,15 @@ impl Mvcc {
             Ok(step) => step,
             Err(Stop::Key(error)) => Step::Answer(refusal(request, error)?),
             Err(Stop::Task) => Step::Wait(turn.now() + TASK_PAUSE),
-            // The slice has ended inside the move of a cursor. Commands save progress only before a move, so the next
-            // slice repeats it.
+            // A cursor has given up after too many tombstones. Requests save their progress only before a move of a
+            // cursor, so the request can go on from there on a worker for long reads.
             Err(Stop::Read(ReadError::Engine(EngineError::Unfinished))) => Step::More,
             Err(Stop::Read(error)) => return Err(error),
         })
     }
 
-    /// Evaluates a command, and shows its batch to the tenure's table. Each batch of the layer passes here. `keep` says
-    /// which locks of the last batch may stay in memory (T31).
+    /// Evaluates `command`, and shows its batch to the leader's lock table. Each batch of the layer passes here. `keep`
+    /// says which pessimistic locks of a request's last batch may stay in memory (T31).
     fn run<R, E>(
         &self,
         memory: &Memory,
@@ -229,8 +244,8 @@ impl Mvcc {
         let mut evaluated = command(Context { mvcc: self, memory, turn, view: &view }, progress);
         if let Ok(Step::Write(batch, answer)) = &mut evaluated {
             assert!(memory.replica.is_none(), "a follower has evaluated a write (V9)");
-            // A request may still fail after an earlier batch, and the store must then know that the batch had an
-            // effect (T1).
+            // Only the last batch may stay in memory. The request may still fail after an earlier batch, and the store
+            // must then know that it has had an effect. The store sees only the batches that go through raft (T1).
             let keep = if answer.is_some() { keep } else { Keep::None };
             progress.announced = memory.locks.announce(batch, keep, |row| view.newest(row), || turn.may_keep());
         }
@@ -307,7 +322,8 @@ fn evaluate(context: Context<'_>, request: &Request, progress: &mut CommandProgr
     })
 }
 
-/// The answer with an error about a key.
+/// Returns the answer to a request that has failed with a key error. A kind of request whose answer has no field for
+/// that gets `Invalid`.
 fn refusal(request: &Request, error: Box<KeyError>) -> Result<Answer, RequestError> {
     macro_rules! with {
         ($name:ident, $response:ident, $field:ident: $value:expr) => {
@@ -358,7 +374,7 @@ fn refusal(request: &Request, error: Box<KeyError>) -> Result<Answer, RequestErr
     })
 }
 
-/// The other transaction's part in an answer, for the metrics.
+/// Returns the kind of conflict with another transaction that an answer reports, for the metrics.
 fn conflict_in(answer: &Answer) -> Option<Conflict> {
     let error = answer.first_key_error()?;
     let kinds = [

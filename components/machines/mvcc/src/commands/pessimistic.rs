@@ -1,5 +1,8 @@
-//! Pessimistic locks, and the wait for the lock of another transaction (T16). All keys of a request are checked before
-//! any is locked.
+//! Serves `PessimisticLock`, including the wait for the lock of another transaction (T16). All keys of a request are
+//! checked before any is locked.
+//!
+//! A *row* is an encoded key. The *graph* is the deadlock detector's wait-for graph, to which a wait adds an *edge*. A
+//! *forced* request has TiKV's wake-up mode `ForceLock`.
 
 use std::time::Duration;
 
@@ -25,31 +28,35 @@ use crate::tasks::{LayerTask, Outcome};
 use crate::versions::Version;
 use crate::waiters::Joined;
 
-/// The `request_source` of a client that never asks again for a lock that it has got (T31).
+/// The `request_source` of a client that never asks again for a lock that it has got. Its locks may stay in the
+/// leader's memory (T31).
 pub const LOCKS_ONCE_SOURCE: &str = "raftyard";
 
 /// A request's wait for one lock. Dropping it ends the wait.
 pub(super) struct Wait {
-    /// The key's place in the request.
+    /// The position of the awaited key in the request.
     index: usize,
     holder: Timestamp,
     since: Instant,
-    /// The graph's answer; `None` if the wait cannot close a cycle.
+    /// Receives the graph's answer. It is `None` if the wait cannot close a cycle, and so has no edge.
     cycle: Option<oneshot::Receiver<Vec<WaitForEntry>>>,
     _joined: Joined,
-    /// Withdraws the edge.
+    /// Dropping this sender withdraws the edge from the graph.
     _edge: oneshot::Sender<()>,
 }
 
-/// In this mode a request locks its one key even above a newer version, and tells that version's timestamp.
+/// Returns whether a request is forced. It then locks its one key even above a newer version, and reports that
+/// version's timestamp.
 fn is_forced(request: &PessimisticLockRequest) -> bool {
     request.wake_up_mode() == PessimisticLockWakeUpMode::WakeUpModeForceLock
 }
 
-/// Whether the prewrite would notice each write between the loss of these locks and the commit (T31).
+/// Returns whether the request's locks may stay in memory, where a change of leader loses them (T31).
 ///
-/// client-rust locks a key again for each write, at a new timestamp. It sets no `min_commit_ts`, and client-go always
-/// does. A late copy of a forced request would take a lost lock again above the write.
+/// That is safe if the prewrite notices each write of another transaction after the loss. It does not notice one if the
+/// transaction has taken the lock again, above that write. client-rust does so: it locks a key again for each write, at
+/// a new timestamp. We recognise it because it sets no `min_commit_ts`, which client-go always sets. A late copy of a
+/// forced request would also take a lost lock again.
 pub(super) fn survives_loss(request: &PessimisticLockRequest) -> bool {
     let is_ours = request.context.as_ref().is_some_and(|sent| sent.request_source == LOCKS_ONCE_SOURCE);
     (is_ours || request.min_commit_ts != 0) && !is_forced(request)
@@ -85,7 +92,7 @@ pub(super) fn lock(
                 ended => ended,
             },
             None if is_forced(request) => None,
-            // The application has read nothing since the holder's commit, and must take a new timestamp.
+            // The holder has ended, and may have changed the key. So the client must retry with a new `for_update_ts`.
             None => {
                 let commit_ts = if let Some(Outcome::Committed(at)) = versions.history(row, present.holder)?.own {
                     at
@@ -121,7 +128,8 @@ pub(super) fn lock(
         context.check_new_lock(start_ts, 0)?;
     }
     if changes.is_full() {
-        // The request goes on like its own repeat (T25).
+        // The locks do not fit into one raft entry. After this batch the request is evaluated again, and finds these
+        // locks like a retry would (T25).
         return Ok(changes.write(None));
     }
     let mut response = PessimisticLockResponse::default();
@@ -131,7 +139,8 @@ pub(super) fn lock(
     Ok(changes.answer(response))
 }
 
-/// How long a request waits. Clients ask again after that, which also restores a lost graph.
+/// Returns how long a request waits for a lock. The client then repeats the request, which also restores its edge if
+/// the graph was lost.
 fn wait_timeout(request: &PessimisticLockRequest) -> Duration {
     match u64::try_from(request.wait_timeout) {
         Err(_) => Duration::ZERO,
@@ -144,7 +153,7 @@ fn wait_timeout(request: &PessimisticLockRequest) -> Duration {
 struct Found {
     /// The present value, if the request needs it.
     present: Option<Version>,
-    /// The timestamp of a version above the request's, which only a forced request accepts.
+    /// The timestamp of a version above the request's `for_update_ts`. Only a forced request accepts such a version.
     newer: Option<Timestamp>,
 }
 
@@ -164,7 +173,8 @@ fn lock_key(
     if held.as_ref().is_some_and(|lock| lock.kind != Kind::Pessimistic) {
         return Err(ended("LockTypeNotMatch, the key is prewritten").into());
     }
-    // Also for a lock that is held: the repeat of a forced request must tell the conflict again.
+    // Read the history even if the transaction holds the lock: the retry of a forced request must report the conflict
+    // again.
     let history = context.history_for_write(row, start_ts)?;
     match history.own {
         Some(Outcome::Committed(_)) => return Err(ended("the transaction is committed").into()),
@@ -203,7 +213,8 @@ fn lock_key(
     let for_update_ts = newer.as_ref().map_or(Timestamp(request.for_update_ts), |newer| newer.commit_ts);
     if !is_skipped && held.as_ref().is_none_or(|held| held.for_update_ts < for_update_ts) {
         let (ttl_ms, min_commit_ts) = held.map_or((0, Timestamp::ZERO), |held| (held.ttl_ms, held.min_commit_ts));
-        // The newer version's timestamp was computed, and the oracle may still give it to this transaction's commit.
+        // The commit must lie above the newer version. A leader may have computed that version's timestamp, so the TSO
+        // may still give the same one to this transaction.
         let above_newer = newer.as_ref().map_or(Timestamp::ZERO, |newer| newer.commit_ts.next());
         let lock = Lock {
             kind: Kind::Pessimistic,
@@ -225,7 +236,7 @@ fn lock_key(
     Ok(Found { present, newer: newer.map(|newer| newer.commit_ts) })
 }
 
-/// Adds a key's part to the answer.
+/// Adds the result for one key to the response.
 fn tell(
     context: Context<'_>,
     request: &PessimisticLockRequest,
@@ -288,7 +299,7 @@ impl Wait {
         if planted!("wait-without-edge") {
             return Self { index, holder, since, cycle: None, _joined, _edge };
         }
-        // No transaction waits for one that has no lock.
+        // A transaction that holds no lock yet cannot be part of a deadlock, so it needs no edge.
         let cycle = if request.is_first_lock {
             None
         } else {
@@ -299,7 +310,8 @@ impl Wait {
         Self { index, holder, since, cycle, _joined, _edge }
     }
 
-    /// Why the wait ends although the holder still has its lock.
+    /// Returns the error that ends the wait while the holder still has its lock: a deadlock, or the timeout. Returns
+    /// `None` if the wait goes on.
     fn end(&mut self, request: &PessimisticLockRequest, key: &Bytes, lock: &Lock, now: Instant) -> Option<KeyError> {
         let wait_chain = self.cycle.as_mut().and_then(|cycle| cycle.try_recv().ok().flatten()).unwrap_or_default();
         // The second-last edge of the cycle waits for a key that this transaction holds.

@@ -1,5 +1,10 @@
-//! The prewrite: locks with the new values, or with one-phase commit the versions at once. All keys are checked before
-//! any is written.
+//! Serves `Prewrite`, which writes locks with the new values. With one-phase commit it writes the versions at once. All
+//! keys are checked before any is written.
+//!
+//! With async commit and one-phase commit, the leader computes the commit timestamp here. It must lie above max_ts, so
+//! that no earlier read changes (T9). It must also lie above the store's *floor*, the largest timestamp that a watch
+//! may have got as its resolved ts (W2). A *row* is an encoded key. A *copy* of a request is a retry, or a delayed
+//! duplicate.
 
 use bytes::Bytes;
 use layer::{ReadError, Step};
@@ -20,15 +25,16 @@ use crate::record::{Kind, Lock, Record};
 use crate::tasks::Outcome;
 use crate::versions::Version;
 
-/// The longest value in a lock. A commit copies it.
+/// The most bytes of a value inside a lock. The limit is low, because the commit writes the value again. A longer value
+/// goes into the column family `default`.
 const LOCK_VALUE_BYTES: usize = 255;
-/// The longest value in a version that a one-phase commit writes.
+/// The most bytes of a value inside a version that a one-phase commit writes.
 pub(super) const VERSION_VALUE_BYTES: usize = 1024;
 
 /// What a prewrite finds at one key.
 enum Found {
-    /// The key may be written. It may have the transaction's pessimistic lock, and a version that the commit must stay
-    /// above.
+    /// The key may be written. `held` is the transaction's own pessimistic lock. `newest` is the timestamp of a version
+    /// that the commit must stay above, or zero.
     Free {
         held: Option<Lock>,
         newest: Timestamp,
@@ -40,7 +46,7 @@ enum Found {
     Refused(Box<KeyError>),
 }
 
-/// What an earlier copy of the request has chosen.
+/// The commit protocol and the timestamp that an earlier copy of the request has put into its lock.
 struct Prewritten {
     is_async: bool,
     min_commit_ts: Timestamp,
@@ -78,7 +84,8 @@ pub(super) fn prewrite(
     let mut prewritten = Vec::new();
     let mut errors = Vec::new();
     let mut newest_version = Timestamp::ZERO;
-    // Every key is examined before an error is answered: a commit at any key makes the request a late copy.
+    // Examine every key before an error is answered: if the transaction has committed at any key, the request is a late
+    // copy, and succeeds.
     for (index, (mutation, row)) in request.mutations.iter().zip(&progress.rows).enumerate() {
         match prewrite.examine(index, mutation, row)? {
             Found::Committed(commit_ts) => return Ok(Step::Answer(response(wanted, commit_ts))),
@@ -99,11 +106,12 @@ pub(super) fn prewrite(
     }
     let mut commit_ts = prewrite.start_ts.max(prewrite.for_update_ts).next().max(Timestamp(request.min_commit_ts));
     if !free.is_empty() || wanted == CommitMode::OnePhase && prewritten.is_empty() {
-        // After the look for the own locks and commit, so that a repeat still succeeds (T18).
+        // Check the safe point only after the search for the transaction's own locks and commit, so that a retry still
+        // succeeds (T18).
         context.check_new_lock(prewrite.start_ts, request.epoch)?;
         if newest_version > context.memory.given() {
-            // A blind write must commit above the newest version. The oracle may not have reached that timestamp yet
-            // (T10).
+            // A write without a conflict check must commit above the newest version. The TSO may not have reached that
+            // version's timestamp yet, and could give a smaller commit timestamp. So wait until it has (T10).
             return Err(context.sync_again());
         }
         let held = free
@@ -115,15 +123,16 @@ pub(super) fn prewrite(
     let rows = || free.iter().map(|(_, row, _)| *row);
     let mut pending = None;
     if let Some((first, last)) = (wanted != CommitMode::TwoPhase).then(|| rows().min().zip(rows().max())).flatten() {
-        // After all reads, so that no watch waits for them (W3).
+        // As a pending write, the prewrite holds back the resolved ts of watches. So it becomes one only now, after all
+        // its reads (W3).
         let (above_floor, guard) =
             context.mvcc.pending().enter(prewrite.start_ts, commit_ts, [first.clone(), last.clone()]);
         commit_ts = above_floor;
         pending = Some(guard);
     }
 
-    // An earlier copy has chosen the mode. A request falls back as a whole, and one-phase commit never falls back to
-    // async commit.
+    // If an earlier copy has left locks, their mode counts. A request falls back to two-phase commit as a whole, and
+    // one-phase commit never falls back to async commit.
     let is_too_late = request.max_commit_ts != 0
         && commit_ts.0 > request.max_commit_ts
         && (!free.is_empty() || prewritten.is_empty());
@@ -131,26 +140,27 @@ pub(super) fn prewrite(
     let mode = if !is_too_late && prewritten.iter().all(keeps_mode) { wanted } else { CommitMode::TwoPhase };
     let has_value = free.iter().any(|(mutation, ..)| kind(mutation) == Kind::Put);
     let mut changes = Changes::new(context, if has_value { Growth::Grows } else { Growth::Frees });
-    // The client and a resolver must compute the same timestamp, so only the values of locks count.
+    // The client and a resolver must compute the same commit timestamp. A resolver sees only the locks, so the answer
+    // is the largest `min_commit_ts` that they store.
     let largest = prewritten.iter().map(|lock| lock.min_commit_ts).max();
     let answered =
         if free.is_empty() { largest.unwrap_or(commit_ts) } else { largest.unwrap_or_default().max(commit_ts) };
-    // client-rust cannot resolve a lock whose primary key was never written.
+    // Put the primary key into the first batch: client-rust cannot resolve a lock whose primary key was never written.
     free.sort_by_key(|(mutation, ..)| mutation.key != request.primary_lock);
-    // A one-phase commit is atomic only as one batch. A value that fits no entry must get its refusal before any write:
-    // after a write the outcome would be unknown.
+    // Two kinds of requests are not divided into batches. A one-phase commit is atomic only as one batch. And a value
+    // that fits into no raft entry must be refused before any write, or the outcome would be unknown.
     let is_whole = mode == CommitMode::OnePhase
         || free.iter().any(|(mutation, ..)| mutation.value.len() > context.turn.max_batch_bytes());
     for (mutation, row, held) in free {
         let write = |changes: &mut Changes<'_>| prewrite.write(changes, mutation, row, held, mode, commit_ts);
         if is_whole { write(&mut changes)? } else { changes.add(write)? }
     }
-    // A commit in two phases takes its timestamp after the answer, and so above the floor.
+    // A two-phase commit need not stay pending: it takes its timestamp after the answer, and so above the floor.
     if mode == CommitMode::TwoPhase {
         pending = None;
     }
     progress.pending = pending;
-    // After a full batch the request goes on like its own repeat (T25).
+    // After a full batch the request is evaluated again, and finds its own locks like a retry would (T25).
     let answer = (!changes.is_full()).then(|| response(mode, answered));
     Ok(changes.write(answer))
 }
@@ -164,9 +174,10 @@ impl Prewrite<'_> {
         }
     }
 
-    /// The `min_commit_ts` of a lock for two phases. Above the floor, an old transaction holds no watch at its start
-    /// (W2). max_ts would be wrong here: it may lie ahead of the oracle. Zero says that the lock cannot be pushed
-    /// (T24), and stays.
+    /// Returns the `min_commit_ts` for a lock of a two-phase commit. It is raised above the floor, so that a
+    /// transaction with an old start timestamp does not hold the resolved ts back there (W2). max_ts would be wrong
+    /// here: it may lie ahead of the TSO, which gives the commit timestamp. Zero stays zero, because it means that
+    /// readers cannot push the lock (T24).
     fn least_second_phase(&self) -> Timestamp {
         match Timestamp(self.request.min_commit_ts) {
             Timestamp::ZERO => Timestamp::ZERO,
@@ -174,7 +185,7 @@ impl Prewrite<'_> {
         }
     }
 
-    /// How a key of a pessimistic transaction is checked; `None` in an optimistic transaction.
+    /// Returns how a key of a pessimistic transaction is checked, or `None` in an optimistic transaction.
     fn action(&self, index: usize) -> Option<PessimisticAction> {
         let named =
             self.request.pessimistic_actions.get(index).and_then(|number| PessimisticAction::try_from(*number).ok());
@@ -198,7 +209,8 @@ impl Prewrite<'_> {
         planted!("lost-lock-unchecked", newer = newer.filter(|_| !must_hold));
         Ok(match (history.own, other_lock, newer) {
             (Some(Outcome::Committed(commit_ts)), ..) => Found::Committed(commit_ts),
-            // A lost pessimistic lock is taken again only if the key has not changed since the start (T31).
+            // The transaction's pessimistic lock is lost. The prewrite may still go on if the key has not changed since
+            // the start, and otherwise fails here (T31).
             (own, other_lock, newer) if must_hold && (own.is_some() || other_lock.is_some() || newer.is_some()) => {
                 errors::pessimistic_lock_not_found(key, start_ts).into()
             }
@@ -208,8 +220,8 @@ impl Prewrite<'_> {
             (None, ..) if self.context.is_range_locked(key, self.request.range_lock) => {
                 errors::range_locked(key, &self.request.primary_lock, start_ts).into()
             }
-            // Without its time to live the client resolves the lock at once. Else two such prewrites could wait for
-            // each other for ever.
+            // A pessimistic transaction is told the TTL 0, so that its client resolves the lock at once. Otherwise two
+            // such prewrites could wait for each other for ever.
             (None, Some(lock), _) if action.is_some() => errors::locked(key, &Lock { ttl_ms: 0, ..lock }).into(),
             (None, Some(lock), _) => errors::locked(key, &lock).into(),
             (None, None, Some(newer)) if !is_blind => conflict(
@@ -250,8 +262,8 @@ impl Prewrite<'_> {
         Ok(failed.map_or(Found::Free { held: Some(lock), newest: Timestamp::ZERO }, Found::from))
     }
 
-    /// Checks what the mutation says of the key's present value. The level `Fast` checks only keys whose conflicts were
-    /// checked.
+    /// Checks an insert, and the mutation's assertion that the key exists or does not exist. With the assertion level
+    /// `Fast`, an assertion counts only if the key was checked for conflicts (`is_checked`).
     fn check_value(&self, mutation: &Mutation, row: &[u8], is_checked: bool) -> Result<Option<KeyError>, Stop> {
         let must_be_new = matches!(mutation.op(), Op::Insert | Op::CheckNotExists);
         let level = self.request.assertion_level();
@@ -337,7 +349,8 @@ pub(super) fn kind(mutation: &Mutation) -> Kind {
     }
 }
 
-/// The answer in a mode. client-go ends its process when it gets a timestamp of another mode.
+/// Returns the response for a commit protocol. Only that protocol's timestamp is set: client-go ends its process when
+/// it gets the timestamp of another one.
 fn response(mode: CommitMode, commit_ts: Timestamp) -> PrewriteResponse {
     match mode {
         CommitMode::OnePhase => PrewriteResponse { one_pc_commit_ts: commit_ts.0, ..PrewriteResponse::default() },
@@ -346,7 +359,8 @@ fn response(mode: CommitMode, commit_ts: Timestamp) -> PrewriteResponse {
     }
 }
 
-/// The first final error; else all locks, which the client resolves together; else the first failed assertion.
+/// Picks the errors to report. The first error that is neither a lock nor a failed assertion wins. Without one, all
+/// locks are reported, so that the client resolves them together. Without locks, the first failed assertion is.
 fn most_urgent(mut errors: Vec<KeyError>) -> Vec<KeyError> {
     if let Some(at) = errors.iter().position(|error| error.locked.is_none() && error.assertion_failed.is_none()) {
         return vec![errors.swap_remove(at)];

@@ -1,4 +1,7 @@
-//! How far a request has come in one tenure (the leadership of a range in one term).
+//! The state that a request keeps between its evaluations at one leader.
+//!
+//! A request is evaluated again after a wait, after each *slice* of a long read, and after each *part* of a write that
+//! needs several raft entries. A *row* is an encoded key.
 
 use std::collections::VecDeque;
 
@@ -22,18 +25,18 @@ use crate::lock_view::LockView;
 use crate::pending::PendingGuard;
 use crate::tasks::Outcome;
 
-/// Most rows that are latched at a time by a request which may be served part by part (T25).
+/// The most rows that a request latches at a time, if it may be served part by part (T25).
 pub(super) const PART_ROWS: usize = 32 << 10;
 
-/// What a request keeps between two evaluations. Each command uses a few of the fields.
+/// What a request keeps between two evaluations. Each kind of request uses a few of the fields.
 #[derive(Default)]
 pub struct CommandProgress {
-    /// Why the request is beyond the limits.
+    /// The error text, if the request is beyond the limits.
     pub(super) refusal: Option<String>,
-    /// The rows of the request's keys, in their order. For a request in parts or without keys, the rows of its next
-    /// batch.
+    /// The rows of the request's keys, in their order. If the request is served in parts, or names no keys, these are
+    /// the rows of its next batch.
     pub(super) rows: Vec<Bytes>,
-    /// The rows of the parts behind the next one.
+    /// The rows of the parts after the next one.
     pub(super) later: VecDeque<Bytes>,
     /// Whether the primary key was moved to the front of the rows.
     pub(super) is_primary_first: bool,
@@ -45,7 +48,7 @@ pub struct CommandProgress {
     pub(super) is_exhausted: bool,
     /// How many of the request's keys or ranges are done.
     pub(super) done: usize,
-    /// The size of the pairs of a scan.
+    /// The bytes of the pairs that a scan has found so far.
     pub(super) bytes: usize,
     /// The part of a range that is still to be read; `None` before the first slice.
     pub(super) rest: Option<KeyRange>,
@@ -53,15 +56,15 @@ pub struct CommandProgress {
     pub(super) pairs: Vec<KvPair>,
     pub(super) locks: Vec<LockInfo>,
     pub(super) leased: Vec<leased_keys::Key>,
-    /// The question to the store's resolver.
+    /// Receives the outcome of a transaction that the store's resolver is ending at its primary key.
     pub(super) resolving: Option<oneshot::Receiver<Outcome>>,
     pub(super) wait: Option<Box<Wait>>,
-    /// The load of the index, which comes before the request's own work.
+    /// The load of the leader's in-memory index of locks, if this request must do it before its own work.
     pub(super) load: Option<Load>,
     pub(super) view: LockView,
-    /// The changes of locks in the batch that is being written.
+    /// The changes of locks in the batch that is being written. The leader's lock table gets them after the apply.
     pub(super) announced: Announced,
-    /// The prewrite's entry in the pending set, while its batch is being written (W3).
+    /// Holds the resolved ts of watches below the commit timestamp of the batch that is being written (W3).
     pub(super) pending: Option<PendingGuard>,
     pub(super) gc: Option<Box<GcPass>>,
     pub(super) at_replica: Option<Box<ReplicaRead>>,
@@ -71,10 +74,11 @@ pub struct CommandProgress {
 }
 
 impl CommandProgress {
-    /// Writes the changes of the present part, and chooses the next one. `left` are the rows that have found no space
-    /// in the batch. The answer is given after the last part.
+    /// Writes the changes of the present part, and chooses the rows of the next one. `left` has the rows that did not
+    /// fit into the batch. The answer is given only after the last part.
     pub(super) fn write_part<R>(&mut self, changes: Changes<'_>, left: Vec<Bytes>, answer: Option<R>) -> Step<R> {
-        // Rows without space are read again. So a part is not much larger than an entry.
+        // Rows that do not fit must be read again. So the next part gets at most twice as many rows as have fitted into
+        // this one.
         let count = (2 * (self.rows.len() - left.len())).clamp(1, PART_ROWS);
         left.into_iter().rev().for_each(|row| self.later.push_front(row));
         self.rows = self.later.drain(..count.min(self.later.len())).collect();

@@ -1,4 +1,8 @@
-//! The request for an advisory range lock (A1, A3).
+//! Serves the request for an advisory range lock, by which a transaction keeps other writers out of its ranges (A1,
+//! A3).
+//!
+//! The request waits behind the earlier locks that it overlaps, until its own lock *stands* (is granted). It then waits
+//! for the writes in progress, and lists the locks of transactions in its ranges, so that its client can resolve them.
 
 use std::time::Duration;
 
@@ -11,7 +15,7 @@ use super::progress::CommandProgress;
 use crate::context::{Context, Evaluated};
 use crate::key;
 
-/// The longest wait in the store. The owner then asks again.
+/// The longest time that a request waits in the store. The client then repeats it.
 const WAIT: Duration = Duration::from_millis(250);
 /// The most locks of transactions in an answer.
 const MAX_LISTED: usize = 1024;
@@ -22,7 +26,8 @@ pub(super) enum Stage {
     #[default]
     Arrived,
     HasWaited,
-    /// The request now waits for the writers that its lock or its epoch has not refused.
+    /// The range lock stands, and the request waits for the writers that began before it. A `ScanLock` uses this stage
+    /// in the same way, after the store has learned the new epoch of a standby (M9).
     Stands,
 }
 

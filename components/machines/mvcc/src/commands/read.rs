@@ -1,4 +1,4 @@
-//! Reads of single keys, and the meaning of a lock for a read.
+//! Serves `Get` and `BatchGet`, and decides for all reads whether a lock blocks them. A *row* is an encoded key.
 
 use bytes::Bytes;
 use layer::Step;
@@ -19,27 +19,29 @@ use crate::versions::Version;
 pub(super) struct Reader<'a> {
     pub(super) at: Timestamp,
     isolation: IsolationLevel,
-    /// Transactions that will not commit at or before `at`.
+    /// The start timestamps of transactions that will not commit at or before `at`. Their locks are ignored.
     resolved: &'a [u64],
-    /// The primary keys of the first ones, if the reader names them (T14).
+    /// The primary keys for the first entries of `resolved`, if the client names them. Two transactions may share a
+    /// start timestamp, and the primary key tells them apart (T14).
     resolved_primaries: &'a [Bytes],
-    /// Transactions that have committed at or before `at`.
+    /// The start timestamps of transactions that have committed at or before `at`.
     committed: &'a [u64],
     needs_start_ts: bool,
 }
 
 /// What a lock means for a reader.
 pub(super) enum Meaning {
-    /// The versions decide.
+    /// The reader ignores the lock, and reads the versions.
     Nothing,
-    /// The lock is the newest version.
+    /// The lock's transaction has committed, so the lock counts as the newest version.
     Committed(Version),
     /// The reader must find out how the lock's transaction ends.
     Blocks(Box<KeyError>),
 }
 
 impl<'a> Reader<'a> {
-    /// A lock does not know its commit timestamp, so a reader that needs this timestamp takes no lock as a version.
+    /// Builds a reader from a request. With `needs_commit_ts`, the client's list of committed locks is ignored, because
+    /// a lock does not have its commit timestamp.
     pub(super) fn new(at: u64, context: Option<&'a kvrpcpb::Context>, needs_commit_ts: bool) -> Self {
         Self {
             at: Timestamp(at),
@@ -54,8 +56,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The timestamp at which the reader looks for versions. With `RcCheckTs` a newer version is an error, and so must
-    /// be found.
+    /// Returns the timestamp at which the reader looks for versions. With `RcCheckTs` that is `MAX`, because a newer
+    /// version is an error, and so must be found.
     pub(super) fn horizon(&self) -> Timestamp {
         if self.isolation == IsolationLevel::RcCheckTs { Timestamp::MAX } else { self.at }
     }
@@ -74,7 +76,8 @@ impl<'a> Reader<'a> {
                 self.changed(key, ConflictingWrite { start_ts: lock.start_ts, commit_ts: Timestamp::ZERO }),
             );
         }
-        // While the primary of a two-phase commit is locked, its transaction has not committed.
+        // A read at `MAX` wants the newest committed value. While the primary key of a two-phase commit is locked, its
+        // transaction has not committed, so that lock can be ignored.
         let is_undecided = !self.at.is_finite() && lock.primary == key && !lock.is_async;
         if lock.start_ts > self.at || lock.min_commit_ts > self.at || is_undecided {
             Meaning::Nothing
@@ -85,7 +88,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The pair for a key; `None` if the key has no value. Takes room for the pair.
+    /// Returns the pair for a version of a key, or `None` for a delete. Reserves the pair's memory in the answer.
     pub(super) fn pair(
         &self,
         context: Context<'_>,
@@ -106,7 +109,7 @@ impl<'a> Reader<'a> {
         Ok(Some(KvPair { key, value, start_ts, commit_ts: version.commit_ts.0, error: None }))
     }
 
-    /// Reads one key. A lock that blocks gives a pair with the error alone.
+    /// Reads one key. If a lock blocks the read, the result is a pair that has only the error.
     fn read(&self, context: Context<'_>, row: &[u8], key: &Bytes) -> Result<Option<KvPair>, Stop> {
         let versions = context.versions();
         let version = match context.lock(row)?.map_or(Meaning::Nothing, |lock| self.meaning(key, &lock)) {
@@ -122,14 +125,14 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The pair for a key that is locked. Takes room for the pair.
+/// Returns the pair that reports a locked key. Reserves the pair's memory in the answer.
 pub(super) fn blocked(context: Context<'_>, error: Box<KeyError>) -> Result<KvPair, Stop> {
     let details = error.locked.as_deref().map_or_else(|| prost::Message::encoded_len(&*error), errors::lock_bytes);
     context.turn.take_room(size_of::<KeyError>() + details)?;
     Ok(KvPair { error: Some(error), ..KvPair::default() })
 }
 
-/// The pairs of an answer that has only an error.
+/// Returns the list of pairs for an answer that has only an error.
 pub(super) fn only(error: &KeyError) -> Vec<KvPair> {
     vec![KvPair { error: Some(Box::new(error.clone())), ..KvPair::default() }]
 }

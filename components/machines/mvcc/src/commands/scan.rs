@@ -1,4 +1,8 @@
-//! Reads of ranges: scans in both directions, and the validation of a serializable transaction (T24).
+//! Serves the reads of ranges: `Scan` in both directions, and `Validate`, which checks that the reads of a serializable
+//! transaction still hold at its commit (T24).
+//!
+//! The leader has two caches for scans: *gaps*, which are ranges without a live key, and cached counts of keys. Readers
+//! use and fill them, and writers must keep them correct. A *row* is an encoded key.
 
 use bytes::Bytes;
 use layer::{Access, Step};
@@ -21,7 +25,8 @@ use crate::tenure::Memory;
 use crate::versions::plain;
 use crate::{errors, key};
 
-/// A request's part in the gaps and tallies of its tenure, from one declaration to the next.
+/// A request's registration with the leader's gaps and cached counts. It lasts until the request declares its rows
+/// again, or ends.
 #[derive(Default)]
 pub(super) enum GapRole {
     #[default]
@@ -36,12 +41,13 @@ pub(super) enum GapRole {
 }
 
 impl GapRole {
-    /// Must be called before the request's snapshot (G3).
+    /// Registers a request. Call this before the request's snapshot, so that a scan hears of each write that its
+    /// snapshot may lack (G3).
     pub(super) fn of(mvcc: &Mvcc, memory: &Memory, request: &Request, access: &Access) -> Self {
         match (request, access) {
             (Request::Scan(scan), _) => Self::Reader(Walk::new(memory.gaps.watch()), Count::of(memory, scan)),
             (Request::Validate(_), _) => Self::Reader(Walk::new(memory.gaps.watch()), None),
-            // GC leaves a dead row dead, and a key with a value keeps it.
+            // GC changes neither cache: a deleted key stays deleted, and a key with a value keeps it.
             (Request::Gc(_), _) => Self::None,
             (Request::DeleteRange(delete), Access::Region) => {
                 let range = key::encode_range(&delete.start_key, &delete.end_key);
@@ -60,7 +66,8 @@ impl GapRole {
     }
 }
 
-/// The least timestamp at which a request may commit a lock (G6).
+/// Returns the least timestamp at which a request may commit a lock. A cached count at or above that timestamp becomes
+/// invalid (G6).
 fn commit_floor(request: &Request) -> Timestamp {
     Timestamp(match request {
         Request::Commit(commit) => commit.commit_version,
@@ -68,7 +75,7 @@ fn commit_floor(request: &Request) -> Timestamp {
             let outcomes = resolve.txn_infos.iter().map(|info| info.status).chain([resolve.commit_version]);
             outcomes.filter(|commit_ts| *commit_ts != 0).min().unwrap_or(u64::MAX)
         }
-        // These follow the primary key, which may be committed (T14).
+        // These two commit a lock if they find that its primary key is committed (T14).
         Request::BatchRollback(rollback) => rollback.start_version,
         Request::Cleanup(cleanup) => cleanup.start_version,
         _ => u64::MAX,
@@ -97,14 +104,15 @@ pub(super) fn scan(
         if !count.run(context, &reader, walk, rest)? {
             return Ok(Step::More);
         }
-        // The client needs only one pair to go on. Further pairs would lie in no tally.
+        // The count has stopped at its limit. The client needs only one pair to know where to go on, and further pairs
+        // would be left out of the cached counts.
         if count.read >= skip as u64 && request.max_bytes > 0 {
             max_bytes = 1;
         }
         (skip, counted) = (0, count.read + count.tallied);
     }
     let pairs = &mut progress.pairs;
-    // A short page tells the client that the region has no more keys, so the page is filled.
+    // A short page tells the client that the region has no more keys. So read on until the page is full.
     while pairs.len() < limit && progress.bytes < max_bytes && !rest.is_empty() {
         if context.turn.is_slice_over() {
             return Ok(Step::More);
@@ -158,7 +166,8 @@ fn pair(
     Ok(pair.map(|pair| if request.need_commit_ts { pair } else { KvPair { commit_ts: 0, ..pair } }))
 }
 
-/// A read at the commit timestamp that fails on each change since the start. It never waits for a lock.
+/// Reads the ranges at the commit timestamp. Fails if another transaction has written there since the start timestamp,
+/// or has a lock that blocks the read. It never waits for a lock.
 pub(super) fn validate(
     context: Context<'_>,
     request: &ValidateRequest,
@@ -166,7 +175,8 @@ pub(super) fn validate(
 ) -> Evaluated<ValidateResponse> {
     let start_ts = Timestamp(request.start_ts);
     let reader = Reader::new(request.commit_ts, None, false);
-    // A delete between both timestamps may be collected as soon as the safe point has passed the start.
+    // Check the start timestamp, and not the commit timestamp: GC may remove a delete between the two as soon as the
+    // safe point has passed the start.
     context.check_read(start_ts, false)?;
     let query = Query { direction: Direction::Forward, at: reader.at, changed_after: start_ts, values: None };
     while let Some(range) = request.ranges.get(progress.done) {

@@ -1,4 +1,8 @@
-//! Whether a transaction lives: its heartbeats, and the questions of those who meet its locks.
+//! Serves the requests about whether a transaction is alive: its own `TxnHeartBeat`, and the `CheckTxnStatus` and
+//! `CheckSecondaryLocks` of those who meet its locks.
+//!
+//! A reader may *push* a live transaction: it raises the `min_commit_ts` of the primary lock above its own timestamp,
+//! and then need not wait. The *resolver* is the store's own code for ending a transaction.
 
 use std::time::Duration;
 
@@ -18,9 +22,10 @@ use crate::record::{Kind, Lock};
 use crate::tasks::{Goal, LayerTask, Outcome, Resolve};
 use crate::versions::plain;
 
-/// A backup waits so long for a lock without `min_commit_ts`. No client holds a commit timestamp for as long.
+/// A backup waits this long before it pushes a lock without `min_commit_ts`. No client takes as long between getting a
+/// commit timestamp and using it.
 const BACKUP_WAIT: Duration = Duration::from_secs(30);
-/// The time after the expiry of an async lock in which clients may resolve the lock themselves.
+/// For this time after an async commit lock has expired, clients may resolve it. Then the store's resolver does.
 const CLIENTS_TURN: Duration = Duration::from_secs(1);
 
 pub(super) fn heartbeat(
@@ -50,7 +55,7 @@ pub(super) fn check_primary(
     let versions = context.versions();
     let mut changes = Changes::new(context, Growth::Ends);
     match context.own_lock(row, start_ts)? {
-        // A pessimistic transaction may choose another primary, and then this key decides nothing.
+        // A pessimistic transaction may change its primary key. This key is then not the primary, and decides nothing.
         Some(lock) if request.verify_is_primary && lock.primary != key => {
             if lock.kind != Kind::Pessimistic || request.resolving_pessimistic_lock {
                 let mismatch = PrimaryMismatch { lock_info: Some(lock_info(key, &lock)) };
@@ -68,7 +73,7 @@ pub(super) fn check_primary(
         None if !request.rollback_if_not_exist => response.error = Some(Box::new(errors::txn_not_found(key, start_ts))),
         None if request.resolving_pessimistic_lock => response.set_action(Action::LockNotExistDoNothing),
         None => {
-            // The prewrite of the primary may still be on its way.
+            // The prewrite of the primary may still be on its way, and the rollback record will refuse it.
             changes.forbid(row, start_ts)?;
             response.set_action(Action::LockNotExistRollback);
         }
@@ -76,7 +81,7 @@ pub(super) fn check_primary(
     Ok(changes.answer(response))
 }
 
-/// The status of a transaction whose primary is locked.
+/// Returns the status of a transaction whose primary key is locked. Rolls an expired lock back, and pushes a live one.
 fn check_lock(
     context: Context<'_>,
     request: &CheckTxnStatusRequest,
@@ -88,7 +93,8 @@ fn check_lock(
     let mut changes = Changes::new(context, Growth::Ends);
     let mut response = CheckTxnStatusResponse::default();
     if lock.is_async && !request.force_sync_commit {
-        // Only all locks together decide. Some clients never look at the others, so the store's resolver does (T14).
+        // Only all locks together decide an async commit. Some clients never check the secondary locks, so the store's
+        // resolver does (T14).
         if lock.is_expired(context.memory.max_ts().minus(CLIENTS_TURN)) {
             let resolve = Resolve { primary: lock.primary.clone(), start_ts: lock.start_ts, goal: Goal::Decide };
             context.mvcc.queue(LayerTask::Resolve(resolve, Responder::new(drop)));
@@ -104,7 +110,7 @@ fn check_lock(
         }
         return Ok(changes.answer(response));
     } else {
-        // A lock that commits after the caller's timestamp does not block the caller.
+        // Push the lock: a transaction that commits after the caller's timestamp does not block the caller.
         if caller.is_finite()
             && caller >= lock.min_commit_ts
             && let Some(min_commit_ts) = pushed(&lock, request)
@@ -116,21 +122,22 @@ fn check_lock(
             response.set_action(Action::MinCommitTsPushed);
         }
     }
-    // Clients take a time of zero for a lock that is gone.
+    // Report at least 1 ms: clients take a TTL of zero to mean that the lock is gone.
     response.lock_ttl = lock.ttl_ms.max(1);
     let secondaries = std::mem::take(&mut lock.secondaries);
     let info = LockInfo { secondaries, ..lock_info(&request.primary_key, &lock) };
-    // Only the encoded size: the largest lock must fit into an answer, or no resolver could end its transaction.
+    // Reserve only the encoded size, and not the larger size in memory. The largest lock must fit into an answer, or no
+    // resolver could end its transaction.
     context.turn.take_room(prost::Message::encoded_len(&info))?;
     response.lock_info = Some(Box::new(info));
     Ok(changes.answer(response))
 }
 
-/// The `min_commit_ts` of a lock after a push. `None` if this caller must wait.
+/// Returns the `min_commit_ts` of a lock after a push, or `None` if this caller must wait.
 ///
-/// The client of a lock without `min_commit_ts` cannot take a second commit timestamp. So only a backup pushes such a
-/// lock, and only past timestamps that are too old to be in use (K2). The lock then has the last timestamp of a
-/// millisecond, and other readers still wait.
+/// The client of a lock without `min_commit_ts` cannot retry with a second commit timestamp. So only a backup pushes
+/// such a lock, and only past timestamps that are too old to be in use (K2). The new value has the largest logical part
+/// of its millisecond. That marks the lock, so that other readers still do not push it.
 fn pushed(lock: &Lock, request: &CheckTxnStatusRequest) -> Option<Timestamp> {
     let current_ts = Timestamp(request.current_ts);
     let caller = Timestamp(request.caller_start_ts);
@@ -142,7 +149,8 @@ fn pushed(lock: &Lock, request: &CheckTxnStatusRequest) -> Option<Timestamp> {
     may_push.then(|| Timestamp::from_parts(caller.next().physical_ms(), Timestamp::MAX_LOGICAL))
 }
 
-/// The locks of an async commit at these keys. The first key without a prewritten lock decides the transaction.
+/// Returns the locks of an async commit at the request's keys. The first key without a prewritten lock decides the
+/// transaction: the key is committed already, or it is rolled back now.
 pub(super) fn check_secondaries(
     context: Context<'_>,
     request: &CheckSecondaryLocksRequest,

@@ -1,7 +1,12 @@
-//! The walk over a range, chunk by chunk: it skips known gaps, drops dead rows, and finds new gaps (G1).
+//! The iteration over a range that all scans share (G1). It returns the range in pieces, called *chunks*.
 //!
-//! Each chunk reads versions first, and then only the locks between them. So a short scan does not pass the deleted
-//! locks of the whole region.
+//! A *row* is an encoded key. A row is *dead* if it has no value at the read's timestamp, and no record above it. Until
+//! GC removes them, many dead rows make a scan slow, as at the head of a queue. So the leader caches ranges of dead
+//! rows as *gaps*. A walk skips the known gaps, and reports the new ones that it finds. A *slice* is the amount of
+//! reading that one evaluation of a request may do.
+//!
+//! Each chunk reads versions first, and then only the locks in the range that it has covered. So a short scan does not
+//! pass the tombstones of the locks in the whole region.
 
 use bytes::{Bytes, BytesMut};
 use engine::EngineError;
@@ -15,7 +20,7 @@ use crate::key;
 use crate::record::Lock;
 use crate::versions::{QUICK_DEAD, RowState, Version, parts, pass, pass_back, read_row, read_row_back};
 
-/// Most locks in one chunk, and most bytes of them.
+/// The most locks in one chunk, and their most bytes.
 const CHUNK_LOCKS: usize = 4096;
 const CHUNK_LOCK_BYTES: usize = 1 << 20;
 /// The rows of a chunk share buffers of this size.
@@ -40,7 +45,7 @@ impl Direction {
         if self == Self::Forward { (first, second) } else { (second, first) }
     }
 
-    /// The part of a range that ends with a row.
+    /// Returns the part of a range that the walk has covered when it has read `row`.
     fn through(self, range: &KeyRange, row: &[u8]) -> KeyRange {
         match self {
             Self::Forward => KeyRange::new(range.start.clone(), key::behind(row)),
@@ -48,7 +53,7 @@ impl Direction {
         }
     }
 
-    /// The parts of a range before and behind another range, which overlaps it.
+    /// Returns the two parts of `range` outside of `inner`, which overlaps it, in the order of the walk.
     fn around(self, range: &KeyRange, inner: &KeyRange) -> (KeyRange, KeyRange) {
         let low =
             if inner.start <= range.start { NO_ROWS } else { KeyRange::new(range.start.clone(), inner.start.clone()) };
@@ -65,7 +70,7 @@ pub(super) struct Query {
     pub(super) at: Timestamp,
     /// Each version above this timestamp is wanted, even a delete.
     pub(super) changed_after: Timestamp,
-    /// A chunk ends with so many values. `None` if values are not wanted.
+    /// A chunk ends when it has this many values. `None` means that only changes are wanted, and no other values.
     pub(super) values: Option<usize>,
 }
 
@@ -79,18 +84,20 @@ pub(super) struct Row {
 /// The next rows of a range, in the order of the walk.
 pub(super) struct Chunk {
     pub(super) rows: Vec<Row>,
-    /// The part of the range behind the chunk.
+    /// The part of the range that follows the chunk.
     pub(super) rest: KeyRange,
     /// No put or delete that the query sees in the chunk lies above this timestamp. Dead rows and gaps count too.
     pub(super) newest: Timestamp,
-    /// The rows with a record above the query's timestamp. Some may lie behind the chunk.
+    /// The rows with a version or a rollback above the query's timestamp. Some may lie beyond the end of the chunk.
     pub(super) newer: Vec<Bytes>,
 }
 
 /// What a walk keeps between its chunks, which all read one snapshot.
 pub(super) struct Walk {
+    /// Gives the gaps that are valid for the snapshot, and takes the new ones.
     watch: Watch,
-    /// The number of the run in which the last attempt at this chunk has met too many of the engine's tombstones.
+    /// If the last attempt at this chunk has given up among the engine's tombstones, the number of the run (see `Runs`)
+    /// in which that happened. The next attempt makes that run a gap.
     crowded: Option<usize>,
 }
 
@@ -99,15 +106,15 @@ impl Walk {
         Self { watch, crowded: None }
     }
 
-    /// Skips one gap, or reads until the query has its values, the slice is over, or a gap begins. The rest is always
-    /// shorter.
+    /// Returns the next chunk of `range`. Skips one gap, or reads until the query has its values, the slice is over, or
+    /// a gap begins. The chunk's `rest` is always shorter than `range`.
     pub(super) fn next(&mut self, context: Context<'_>, range: &KeyRange, query: Query) -> Result<Chunk, ReadError> {
         let direction = query.direction;
         let metrics = context.mvcc.metrics();
         let overlaps = |gap: &&Chain| gap.range.is_below_end(&range.start) && range.is_below_end(&gap.range.start);
         let mut gaps = self.watch.skippable(query.changed_after).iter().filter(overlaps);
         let gap = if direction == Direction::Forward { gaps.next() } else { gaps.next_back() };
-        // The cursors end before the gap. One move could otherwise pass all tombstones in it.
+        // End the cursors before the gap. One move could otherwise pass all tombstones in it.
         let (part, behind_gap) =
             gap.map_or_else(|| (range.clone(), NO_ROWS), |gap| direction.around(range, &gap.range));
         if part.is_empty() {
@@ -138,7 +145,7 @@ impl Walk {
     }
 }
 
-/// The versions of a [`Chunk`], before its locks.
+/// The versions of a [`Chunk`], before its locks are read.
 struct Stretch {
     rows: Vec<Row>,
     /// The part of the range that was read.
@@ -147,7 +154,7 @@ struct Stretch {
     newer: Vec<Bytes>,
 }
 
-/// The first rows of a range with a wanted version.
+/// Reads the first rows of a range that have a wanted version. Reports each row that it passes to `runs`.
 fn read_versions(
     context: Context<'_>,
     range: &KeyRange,
@@ -169,7 +176,8 @@ fn read_versions(
         buffer.extend_from_slice(parts(stored)?.0);
         let state = match query.direction {
             Direction::Forward => Some(read_row(&mut cursor, &buffer, query.at)?),
-            // This may be the last row of a short walk, and the step out of it may pass any number of tombstones.
+            // This may be the last row of a short walk. Reading it backwards steps out of the row, and that step may
+            // pass any number of tombstones. So read it forwards, with a second cursor.
             Direction::Reverse if missing == 1 && !runs.is_long() => None,
             Direction::Reverse => read_row_back(&mut cursor, &buffer, query.at, &mut record)?,
         };
@@ -221,7 +229,7 @@ fn read_versions(
 /// Rows with their locks.
 type Locks = Vec<(Bytes, Lock)>;
 
-/// The first locks of a range, and their last row if more may follow.
+/// Reads the first locks of a range. If it stops at the limit of a chunk, it also returns the row of the last lock.
 fn read_locks(
     context: Context<'_>,
     range: &KeyRange,
@@ -240,7 +248,7 @@ fn read_locks(
     Ok((locks, None))
 }
 
-/// Puts locks to their rows. Both lists are in the order of the walk.
+/// Merges the locks into the rows. Both lists are in the order of the walk.
 fn merge(rows: Vec<Row>, locks: Locks, direction: Direction) -> Vec<Row> {
     if locks.is_empty() {
         return rows;
@@ -257,8 +265,9 @@ fn merge(rows: Vec<Row>, locks: Locks, direction: Direction) -> Vec<Row> {
     merged
 }
 
-/// The *runs* of one chunk: the ranges between its rows that are not dead. The long ones become gaps, and so may the
-/// outer two.
+/// Finds the gaps of one chunk. A *run* is the range between two neighbouring rows that are not dead. A run with many
+/// dead rows becomes a gap. The first and the last run may become gaps even if they are short, because they may extend
+/// a known gap.
 struct Runs<'a> {
     range: &'a KeyRange,
     direction: Direction,
@@ -266,11 +275,15 @@ struct Runs<'a> {
     wants_outer: bool,
     crowded: Option<usize>,
     gaps: Vec<Gap>,
-    /// The present run: its number, the row before it, and its part of a [`Gap`].
+    /// The number of the present run in its chunk. The next fields describe that run, and go into its [`Gap`].
     number: usize,
+    /// The row before the run.
     before: Option<Bytes>,
+    /// How many dead rows the run has.
     rows: u64,
+    /// The timestamp of the run's newest delete.
     since: Timestamp,
+    /// A dead row of the run. When a write cuts the gap in two, the side with this row stays.
     anchor: Vec<u8>,
 }
 
@@ -295,17 +308,17 @@ impl<'a> Runs<'a> {
         self.rows >= self.min_rows
     }
 
-    /// Takes a dead row with the timestamp of its delete.
+    /// Adds a dead row to the present run. `commit_ts` is the timestamp of its delete.
     fn add(&mut self, row: &[u8], commit_ts: Timestamp) {
         self.rows += 1;
         self.since = self.since.max(commit_ts);
-        // The anchor of a long run lies away from its border, where writes are most likely.
+        // Move the anchor of a long run away from the run's border, because writes are most likely at the border.
         if self.rows == 1 || self.rows == self.min_rows {
             row.clone_into(&mut self.anchor);
         }
     }
 
-    /// Takes a row that is not dead.
+    /// Ends the present run at a row that is not dead, and begins the next run.
     fn end_at(&mut self, row: &Bytes) {
         self.end(Some(row));
         self.number += 1;
@@ -315,15 +328,16 @@ impl<'a> Runs<'a> {
         self.anchor.clear();
     }
 
-    /// The last run reaches to the end of the range, even if the chunk has ended earlier.
+    /// Ends the last run, and returns the gaps. That run reaches to the end of the range, even if the chunk has ended
+    /// earlier, so the caller must cut it to the part that was read.
     fn finish(mut self) -> Vec<Gap> {
         self.end(None);
         self.gaps
     }
 
     fn end(&mut self, behind: Option<&Bytes>) {
-        // Backwards the cursor leaves a row before the row has ended its run, so the tombstones may lie in the next
-        // run.
+        // A run with many tombstones counts as long. Going backwards, the cursor steps out of a row before that row has
+        // ended its run, so the tombstones may lie in the next run.
         let later = usize::from(self.direction == Direction::Reverse);
         if self.crowded.is_some_and(|crowded| (crowded..=crowded + later).contains(&self.number)) {
             self.rows += QUICK_DEAD;

@@ -1,4 +1,7 @@
-//! Reads the values and the locks of an answer from the snapshot of its resolve.
+//! The last step of a watch's `Poll`: fills the answer with values and locks.
+//!
+//! The step before has computed the resolved ts, has picked the versions from the store's in-memory journal, and has
+//! taken a snapshot. The journal has only keys and timestamps, so this step reads the rest from that snapshot.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,8 +23,8 @@ use crate::versions::Versions;
 use crate::{key, whole_store};
 
 pub(super) fn read(mvcc: &Mvcc, round: &Round, resolved: Resolved, room: Room) -> Result<Box<PollResponse>, ReadError> {
-    // After the snapshot: a sweep that the snapshot shows lies at or below the safe point that the store knows now
-    // (T18, W14).
+    // Check the safe point after the snapshot. Each GC delete that the snapshot shows then lies at or below the safe
+    // point that the store knows now (T18, W14).
     let is_kept = history::encloses(&round.request.start_key, &round.request.end_key);
     let oldest = history::oldest(mvcc.safe_points(), is_kept);
     if round.needed() < oldest {
@@ -38,7 +41,7 @@ fn fill(turn: &Turn<'_>, round: &Round, resolved: Resolved) -> Result<PollRespon
     for head in std::mem::take(&mut response.locks) {
         let stored =
             turn.get(ColumnFamily::Lock, &key::encode(&head.key))?.map(|lock| Lock::decode(&lock)).transpose()?;
-        // The lock may have ended between the drain and the snapshot.
+        // The lock may have ended after the journal was updated, and before the snapshot was taken.
         if let Some(lock) = stored.filter(|lock| lock.start_ts.0 == head.lock_version) {
             let info = LockInfo { secondaries: Vec::new(), ..lock_info(&head.key, &lock) };
             turn.take_room(lock_bytes(&info))?;

@@ -1,8 +1,16 @@
-//! The requests of watches to a whole store: `News`, and `Poll`, which resolves a range for all regions at once (W5,
-//! W11).
+//! The requests that a watch (a change feed) sends to a whole store. `News` waits for a new version in a range. `Poll`
+//! advances the resolved ts of the range for all regions that the store leads, and returns the new versions (W5, W11).
 //!
-//! This crate has the steps, and each runs on a read worker. The store's tasks join them with the oracle and with
-//! timers.
+//! For example, a watch spans 1,000 regions at three stores, and one key changes. Without this code, the watch would
+//! have to scan all 1,000 regions to learn that nothing else has changed. With it, three polls are enough.
+//!
+//! The *journal* is the store's in-memory list of the new versions and the locks in the subscribed ranges. A range
+//! *begins* when the journal has scanned its locks and has got a timestamp, above which it has all versions. The
+//! *cover* is the set of ranges for which the store has a valid leader lease, and an answer holds only for these. A
+//! *pending* prewrite has computed its commit timestamp, and is not applied yet. A *row* is an encoded key.
+//!
+//! This crate has the steps, and each runs on a read worker. The store's tasks call them, and add the TSO requests and
+//! the timers.
 //!
 //! Reading order: `resolve`, `answer`, this file.
 
@@ -37,15 +45,15 @@ pub struct Poll {
 pub enum Polled {
     /// The request ends.
     Answer(Result<Box<PollResponse>, RequestError>),
-    /// The cover has changed. Let the layer [learn](Mvcc::learn) the safe points from a question that leaves now, and
-    /// poll again.
+    /// The cover has changed, and an earlier leader may have run GC with a later safe point. The caller must request
+    /// the safe points now, let the layer [learn](Mvcc::learn) them, and poll again.
     NeedsSafePoints(Box<Poll>),
-    /// Locks or pending prewrites hold the resolved timestamp below the wanted one. Poll again when all of these have
-    /// completed.
+    /// Locks or pending prewrites hold the resolved ts below the wanted one. The caller should poll again when all
+    /// these receivers have completed.
     Held(Box<Poll>, Vec<oneshot::Receiver<()>>),
 }
 
-/// The rows of the plain range in a request.
+/// Checks the range of a request, and returns it as a range of rows.
 ///
 /// # Errors
 /// `Invalid` if the range is empty, or a border is longer than any key.
@@ -70,10 +78,10 @@ fn invalid(reason: String) -> RequestError {
 }
 
 impl Poll {
-    /// A request before its first step.
+    /// Checks a request, and returns it ready for its first step.
     ///
     /// # Errors
-    /// `Invalid` if the request is beyond a bound, or has no sense.
+    /// `Invalid` if the request exceeds a limit, or has an empty range or an invalid timestamp.
     pub fn new(mut request: PollRequest, room: Room, visit: Visit) -> Result<Box<Self>, RequestError> {
         let rows = watched_rows(&request.start_key, &request.end_key)?;
         if request.pushed.len() > MAX_PUSHED {
@@ -87,20 +95,21 @@ impl Poll {
     }
 }
 
-/// Each result is canceled if the store stops, or if the layer has no store.
+/// These functions run on a read worker. The receiver that each returns is canceled if the store stops, or if the layer
+/// has no store.
 impl Mvcc {
     /// Sets the bounds of the journal. Call it before the first watch.
     pub fn set_journal_bounds(&self, bounds: JournalBounds) {
         self.journal().set_bounds(bounds);
     }
 
-    /// Subscribes [some rows](watched_rows), and says whether they have begun.
+    /// Subscribes the journal to [some rows](watched_rows). The result says whether they have begun.
     pub fn subscribe(&self, rows: KeyRange, visit: Visit) -> oneshot::Receiver<Subscribed> {
         self.journal().subscribe(rows, visit)
     }
 
-    /// Subscribes [some rows](watched_rows). The inner receiver gets a timestamp above `after` when they may have a
-    /// version there.
+    /// Subscribes the journal to [some rows](watched_rows). When these may have a version above `after`, the inner
+    /// receiver gets its timestamp.
     pub fn news(
         &self,
         rows: KeyRange,
@@ -110,7 +119,7 @@ impl Mvcc {
         self.journal().news(rows, after, visit)
     }
 
-    /// Resolves the range of a request at or below `closed`, which the oracle has given (W1).
+    /// Runs one step of a poll. The resolved ts will be at most `closed`, which must come from the TSO (W1).
     pub fn poll(&self, mut poll: Box<Poll>, closed: Timestamp, may_wait: bool) -> oneshot::Receiver<Polled> {
         let (sender, receiver) = oneshot::channel();
         let mvcc = self.clone();
@@ -134,19 +143,20 @@ impl Mvcc {
         receiver
     }
 
-    /// Reads the locks of the ranges that must begin. Only one task may tend the journal, with this and the next two
-    /// functions.
+    /// Reads the locks of the ranges that have not begun yet. Only one task may call this function and the next two.
     pub fn scan_journal(&self) -> oneshot::Receiver<Upkeep> {
         self.journal().scan()
     }
 
-    /// Lets the scanned ranges begin. `timestamp` comes from a question that has left after the scan.
+    /// Lets the scanned ranges begin. `timestamp` must come from a TSO request that was sent after the scan.
     pub fn begin_journal(&self, timestamp: Timestamp) -> oneshot::Receiver<()> {
-        // A read with an invented timestamp may have moved a one-phase commit ahead of the oracle (T11).
+        // Begin above each commit timestamp that this store has computed, too. A read with an invented timestamp may
+        // have moved a one-phase commit ahead of the TSO (T11).
         self.journal().begin(timestamp.max(self.pending().highest()))
     }
 
-    /// Ends the subscriptions that were not used for a life time, and drops old versions. Call it about once a second.
+    /// Ends the subscriptions that were not used for `life_time`, and drops old versions from the journal. Call this
+    /// about once a second.
     pub fn expire_journal(&self, now: Instant, life_time: Duration) -> oneshot::Receiver<()> {
         self.journal().expire(now, life_time, self.safe_points().txn)
     }

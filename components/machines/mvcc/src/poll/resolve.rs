@@ -1,4 +1,12 @@
-//! The steps of a resolve that run under the journal's mutex (W4 to W6, W8).
+//! Computes the resolved ts for a watch's `Poll`, and picks the versions of the answer (W4 to W6, W8). These steps run
+//! under the journal's mutex, and their order matters.
+//!
+//! - The *journal* is the store's in-memory list of the new versions and the locks in watched ranges. Apply fills a
+//!   queue, and a *drain* moves that queue into the journal. A *row* is an encoded key.
+//! - The *cover* is the set of ranges for which the store has a valid leader lease. Each change raises its number.
+//! - A *pending* prewrite has computed its commit timestamp, and is not applied yet.
+//! - An *alarm* reports a version that has arrived late, at or below a resolved ts that was given out. Only a faulty
+//!   client causes one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -22,15 +30,15 @@ use crate::versions::plain;
 const MAX_ANSWER_BYTES: usize = 1 << 20;
 /// The most bytes of keys in each list of ranges of an answer.
 const MAX_LIST_BYTES: usize = 4 << 20;
-/// An answer picks so many versions more than the last one suggests.
+/// A poll estimates from the last full answer how many versions will fit, and picks this many more.
 const SPARE_VERSIONS: usize = 32;
 
-/// A request with its rows.
+/// One `Poll` request, with its range as rows.
 pub(super) struct Round {
     pub(super) request: PollRequest,
     rows: KeyRange,
     visit: Visit,
-    /// The journal and the number of its cover, before this request has asked for the safe points.
+    /// The journal's id and the number of its cover at the moment before this request asked for the safe points.
     noted: Option<(u64, u64)>,
 }
 
@@ -41,20 +49,21 @@ pub(super) enum Resolution {
     Resolved(Box<Resolved>),
 }
 
-/// An answer without the data from the snapshot.
+/// An answer that still lacks the values and the lock details, which come from the snapshot.
 pub(super) struct Resolved {
-    /// Its locks have only their keys and timestamps.
+    /// The response so far. Its locks have only their keys and timestamps.
     pub(super) response: PollResponse,
     pub(super) data: Arc<dyn StateRead>,
     pub(super) versions: Vec<Listed>,
     /// Whether the journal has further versions up to the resolved timestamp.
     pub(super) has_more: bool,
-    /// That of the subscription.
+    /// The subscription's estimate of the size of one change. A full answer updates it.
     pub(super) change_bytes: Arc<AtomicUsize>,
     pub(super) recent: Arc<Mutex<Recent>>,
 }
 
-/// What a reader knows of a journal: its life, the number of its cover, and its count of alarms.
+/// What a watch knows of a journal: the journal's random id (`life`), the number of its cover, and its count of alarms.
+/// Each answer has a token, and the next request sends it back, to get only what has changed.
 struct Token([u64; 3]);
 
 impl Token {
@@ -62,8 +71,8 @@ impl Token {
         self.0.map(u64::to_be_bytes).concat().into()
     }
 
-    /// The number and the count in a token of this journal. Another token names no state of the cover, and has missed
-    /// no alarm.
+    /// Returns the cover's number and the count of alarms in a token. For a token of another journal, it returns values
+    /// with which the watch gets the whole cover, and none of the earlier alarms.
     fn read(bytes: &[u8], active: &Active) -> (u64, u64) {
         let (words, _) = bytes.as_chunks::<8>();
         match <[[u8; 8]; 3]>::try_from(words).map(|words| words.map(u64::from_be_bytes)) {
@@ -78,7 +87,8 @@ impl Round {
         Self { request, rows, visit, noted: None }
     }
 
-    /// The history above this timestamp is needed. A cursor inside a commit timestamp needs that timestamp too (W14).
+    /// Returns the timestamp above which the request needs all versions. A watch that resumes among the changes of one
+    /// commit timestamp needs that timestamp too (W14).
     pub(super) fn needed(&self) -> Timestamp {
         Timestamp(self.request.after_ts.saturating_sub(self.request.after_key.is_some().into()))
     }
@@ -103,7 +113,8 @@ impl Round {
         resolved.unwrap_or_else(|error| Resolution::Refused(self.refusal(&**store, error)))
     }
 
-    /// A watch outlasts a damaged file, because other stores take its rows over (H1).
+    /// Turns a read error into the answer. A damaged file gives "busy", so that the watch retries: other stores will
+    /// take the rows over (H1).
     pub(super) fn refusal(&self, store: &dyn Local, error: ReadError) -> RequestError {
         match error {
             ReadError::Engine(error) if store.report_unreadable(&self.rows, &error) => RequestError::ServerIsBusy {
@@ -132,13 +143,13 @@ impl Round {
                 pending.push((entry.commit_ts, entry.first.clone(), ended));
             }
         });
-        // After the look at the pending set: a prewrite that has left the set is in the queue by now.
+        // Drain after the look at the pending prewrites: a prewrite that is no longer pending is in the queue by now.
         if !planted!("journal-before-pending") {
             active.drain();
         }
-        // After the drain: the snapshot has each version of the journal.
+        // Take the snapshot after the drain, so that it has each version of the journal.
         let data = store.snapshot().ok_or(RequestError::ServerIsBusy { reason: "the store is stopping" })?;
-        // Last: a read lease that holds now has held during all of these steps.
+        // Update the cover last: a leader lease that still holds now has held during all these steps.
         if !planted!("cover-unchecked") || active.synced == 0 {
             active.cover.advance();
         }
@@ -172,7 +183,8 @@ impl Round {
         }
         let has_news = subscription.newest > self.needed();
         let change_bytes = Arc::clone(&subscription.change_bytes);
-        // The journal knows no sizes, and each version that does not fit is picked in vain.
+        // The journal does not know the sizes of values, so estimate how many versions fit. Picking more is wasted
+        // work.
         let likely = self.max_bytes() / change_bytes.load(Ordering::Relaxed).max(1) + SPARE_VERSIONS;
         let most = likely.min(self.max_bytes().div_ceil(size_of::<Change>()));
         let (versions, has_more) = if has_news { self.pick(active, most, &mut response) } else { (Vec::new(), false) };
@@ -180,12 +192,13 @@ impl Round {
         Ok(Resolution::Resolved(Box::new(Resolved { response, data, versions, has_more, change_bytes, recent })))
     }
 
-    /// Whether the answer holds for a row of the range.
+    /// Returns whether the answer holds for a row. The row must have been in the cover since the safe points were
+    /// requested, and the journal must reach back far enough for it.
     fn is_answered(&self, active: &Active, row: &[u8]) -> bool {
         active.cover.stamp(row).lasts_since(active.synced) && active.index.part(row).reaches(self.needed())
     }
 
-    /// The part of the answer that says for which keys it holds, and the alarm.
+    /// Builds the part of the answer that says for which keys it holds, and that reports an alarm.
     fn describe(&self, active: &mut Active) -> Result<PollResponse, ReadError> {
         let (known, alarms) = Token::read(&self.request.token, active);
         planted!("cover-unnumbered", known = if known == 0 { 0 } else { known.max(active.cover.number() - 1) });
@@ -198,7 +211,7 @@ impl Round {
         };
         let changed = plain_ranges(&cover.changed_after(known, &self.rows, |_| true))?;
         let within = plain_ranges(&cover.changed_after(known, &self.rows, |stamp| stamp.is_covered))?;
-        // A cover beyond the bound is told as empty, and the reader asks each region.
+        // A cover that is too large for the answer is reported as empty. The watch then asks each region.
         let (number, cover_changed, cover_within) = match changed.zip(within) {
             Some((changed, within)) => (cover.number(), changed, within),
             None => (0, all(), Vec::new()),
@@ -215,8 +228,8 @@ impl Round {
         })
     }
 
-    /// The first versions of the answered keys, and whether there are more. After many versions of other keys, this
-    /// lowers the resolved timestamp.
+    /// Picks at most `most` of the oldest versions for which the answer holds, and returns whether there are more. If
+    /// it must pass too many versions of other keys, it stops, and lowers the resolved ts to that point.
     fn pick(&self, active: &Active, most: usize, response: &mut PollResponse) -> (Vec<Listed>, bool) {
         let after = Timestamp(self.request.after_ts);
         let mut picked = Vec::new();
@@ -247,7 +260,8 @@ pub(super) fn position((commit_ts, row): &Listed) -> Result<Position, ReadError>
     Ok(Position { commit_ts: commit_ts.0, key: plain(row)? })
 }
 
-/// Ranges of rows as ranges of plain keys; `None` beyond the bound. Each border is a row (T7).
+/// Decodes ranges of rows into ranges of the client's keys. Returns `None` if they exceed `MAX_LIST_BYTES`. Each border
+/// can be decoded, because regions split only at rows (T7).
 fn plain_ranges(ranges: &[KeyRange]) -> Result<Option<Vec<kvrpcpb::KeyRange>>, ReadError> {
     if ranges.iter().map(|range| range.start.len() + range.end.len()).sum::<usize>() > MAX_LIST_BYTES {
         return Ok(None);

@@ -1,4 +1,4 @@
-//! What released clients rely on. Add lines here, and change none.
+//! Pins what released clients rely on. Add lines here, but never change one.
 
 use bytes::Bytes;
 use layer::{Wire, WireError};

@@ -1,4 +1,4 @@
-//! The stored bytes, which no later version may change, and the parsers under random input.
+//! Tests of the stored bytes, which no later release may change, and of their decoders under random input.
 
 use layer::Wire;
 use types::range::HexKey;

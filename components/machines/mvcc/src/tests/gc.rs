@@ -1,4 +1,4 @@
-//! What a GC pass reports.
+//! Tests of what a GC request reports.
 
 use futures::channel::oneshot;
 use layer::{Access, Layer, ReadError, Sandbox, Step, Turn};
@@ -15,7 +15,7 @@ fn gc_counts_no_key_before_its_batch_is_applied() {
     region.write(put("a", "2"), 20, 21);
     region.learn(30);
     let swept_keys = region.sandbox.layer().metrics().swept_keys.clone();
-    // The store takes only rows that the GC pass has declared, so it refuses each batch of this layer.
+    // The store accepts writes only to latched rows. This layer latches none, so each of its batches is refused.
     let refusing =
         Sandbox::on(Unlatched(region.sandbox.layer().clone()), Default::default(), region.sandbox.state().clone());
     let (sender, mut answer) = oneshot::channel();
@@ -25,7 +25,7 @@ fn gc_counts_no_key_before_its_batch_is_applied() {
     assert_eq!((region.call(RegionGcRequest::default()).deleted_keys, swept_keys.get()), (1, 1));
 }
 
-/// The layer without latches.
+/// A wrapper of the layer that declares no latches.
 struct Unlatched(Mvcc);
 
 impl Layer for Unlatched {

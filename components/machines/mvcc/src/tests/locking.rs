@@ -1,4 +1,4 @@
-//! Pessimistic locks, waits and deadlocks.
+//! Tests of pessimistic locks, lock waits and deadlocks.
 
 use proto::deadlock::WaitForEntry;
 use proto::kvrpcpb::prewrite_request::{ForUpdateTsConstraint, PessimisticAction};

@@ -1,4 +1,5 @@
-//! Locks in the tenure's memory: the index, unstored locks, and their loss (T28 to T31).
+//! Tests of the locks in a leader's memory (T28 to T31): the *index*, which is a copy of the locks in the engine, and
+//! the *unstored* pessimistic locks, which exist only in memory and may be lost.
 
 use engine::{StateBatch, StateRead};
 use layer::{Layer, Step, Turn};
@@ -21,7 +22,7 @@ use crate::{CommandProgress, Request, key};
 const NO_MEMORY: LockBounds =
     LockBounds { region_index_bytes: 0, store_index_bytes: 0, region_unstored_bytes: 0, store_unstored_bytes: 0 };
 
-/// A request for locks as client-go sends it.
+/// Returns a request for pessimistic locks, as client-go sends it.
 fn lock_once(keys: &[&str], start_ts: u64, for_update_ts: u64) -> PessimisticLockRequest {
     PessimisticLockRequest { min_commit_ts: for_update_ts + 1, wait_timeout: -1, ..lock(keys, start_ts, for_update_ts) }
 }
@@ -47,7 +48,7 @@ impl Paused {
         Self { request, progress, data: sandbox.state().snapshot() }
     }
 
-    /// The next step, and the gets and moves of cursors that it took.
+    /// Evaluates the request. Returns its step, and how many gets and moves of cursors it took.
     fn evaluate(&mut self, region: &Region) -> (Step<Answer>, usize) {
         let sandbox = &region.sandbox;
         let turn = Turn::new(sandbox.region(), &*self.data, &Slice::FIRST);
@@ -60,7 +61,7 @@ impl Paused {
     }
 }
 
-/// Serves requests one after the other. Returns their reads of the engine, and their entries of the log.
+/// Serves requests one after the other. Returns how many reads of the engine and how many raft entries they took.
 fn cost(region: &Region, requests: impl IntoIterator<Item = Request>) -> (usize, usize) {
     let mut reads = 0;
     let mut entries = 0;
@@ -227,11 +228,12 @@ fn no_update_is_lost_with_a_lock() {
     let forced = PessimisticLockRequest { wake_up_mode, ..lock_once(&["a"], 10, 10) };
     let retried = PessimisticLockRequest { for_update_ts: 11, ..forced.clone() };
     let requests = [
-        // A late copy of client-go's request, client-rust's second request, and a late copy of a forced request.
+        // Three ways to take the lost lock again: a late copy of client-go's request, client-rust's second request, and
+        // a late copy of a request in the mode `ForceLock`.
         (vec![lock_once(&["a"], 10, 10)], lock_once(&["a"], 10, 10)),
         (vec![lock(&["a"], 10, 10)], lock(&["a"], 10, 30)),
         (vec![forced.clone()], forced),
-        // The forced request meets the lock of a failed statement, whose rollback is still on its way.
+        // The `ForceLock` request meets the lock of a failed statement, whose rollback is still on its way.
         (vec![lock_once(&["a"], 10, 10), retried.clone()], retried),
     ];
     for (first, second) in requests {
@@ -245,7 +247,7 @@ fn no_update_is_lost_with_a_lock() {
     }
 }
 
-/// Any request of a few transactions on a few keys, also against the rules of clients.
+/// Returns a random request of a few transactions on a few keys. It may break the rules that real clients follow.
 fn some_request(rng: &mut Rng, now: u64) -> Request {
     const KEYS: [&str; 5] = ["a", "b", "c", "d", "e"];
     let start_version = at(now / 8 * 8 - 8 * rng.below(3));
@@ -295,7 +297,7 @@ fn some_request(rng: &mut Rng, now: u64) -> Request {
     }
 }
 
-/// The answer, with "rolled back" for each question to the resolver.
+/// Returns the answer to a request. Whenever the request asks for a transaction's outcome, it is told "rolled back".
 fn answer(region: &mut Region, request: Request) -> Answer {
     let (sender, mut receiver) = oneshot::channel();
     region.sandbox.call(request, false, Responder::new(|answer| drop(sender.send(answer))));
@@ -326,7 +328,7 @@ fn a_region_with_memory_answers_like_one_without() {
         let mut loader: Option<Paused> = None;
         for now in 100..250 {
             if rng.one_in(15) {
-                // A lost lock is like one that was released.
+                // A lost lock must act like a released one, so release it in the region without memory.
                 for (row, lock) in region.sandbox.memory().unstored_locks() {
                     let keys = vec![key::decode(&row).unwrap()];
                     let start_version = Lock::decode(&lock).unwrap().start_ts.0;

@@ -1,4 +1,5 @@
-//! The layer in a sandbox: one region, an oracle that the test moves, and the stored keys in view.
+//! Tests of the layer in a sandbox without raft: one region, a TSO that the test controls, and direct access to the
+//! stored keys. This file has the helpers that the tests share.
 
 mod contract;
 mod formats;
@@ -35,14 +36,15 @@ struct Region {
     sandbox: Sandbox<Mvcc>,
     queue: TaskQueue,
     bounds: LockBounds,
-    /// The oracle's next answer, and how many it has given.
+    /// The timestamp and the safe points with which the TSO will answer next.
     oracle: (u64, SafePoints),
+    /// How many requests the TSO has answered.
     syncs: usize,
-    /// The tasks that wait for the resolver.
+    /// The tasks that ask the store to end a transaction at its primary key. The test answers them.
     resolves: Vec<(Resolve, Responder<Option<Outcome>>)>,
 }
 
-/// A request that may wait.
+/// A request whose answer may not have come yet.
 struct Pending<C: Command>(oneshot::Receiver<Result<Answer, RequestError>>, std::marker::PhantomData<C>);
 
 impl<C: Command> Pending<C> {
@@ -62,7 +64,7 @@ impl Region {
         Self { sandbox, queue, bounds, oracle: (1, SafePoints::default()), syncs: 0, resolves: Vec::new() }
     }
 
-    /// The same data at another store.
+    /// Returns the region under a new leader at another store: with the same stored data, and an empty memory.
     fn next_tenure(&self) -> Self {
         let next = Self::with_bounds(self.bounds);
         let sandbox =
@@ -81,7 +83,7 @@ impl Region {
         self.send(request).poll().expect("the request does not wait")
     }
 
-    /// Moves the clock, and does all tasks but the resolver's.
+    /// Advances the clock, and runs all queued tasks except those in `resolves`.
     fn pass(&mut self, millis: u64) {
         self.sandbox.pass(Duration::from_millis(millis));
         while let Some(task) = self.queue.next().now_or_never().flatten() {
@@ -111,7 +113,7 @@ impl Region {
         self.call(GetRequest { key: bytes(key), version, ..Default::default() })
     }
 
-    /// The value at a timestamp, which must not be locked.
+    /// Returns the value of a key at a timestamp. The key must not be locked.
     fn value(&mut self, key: &str, version: u64) -> Option<String> {
         let response = self.get(key, version);
         assert_eq!(response.error, None);
@@ -129,7 +131,7 @@ impl Region {
         assert_eq!(self.commit(&[&key], start_ts, commit_ts), None);
     }
 
-    /// How many keys the families `default`, `lock` and `write` have.
+    /// Returns how many keys the column families `default`, `lock` and `write` have.
     fn stored(&self) -> [usize; 3] {
         ColumnFamily::ALL.map(|family| {
             let mut keys = self.sandbox.state().iter(family.into(), IterRange::new(KeyRange::all())).unwrap();
@@ -139,7 +141,7 @@ impl Region {
     }
 }
 
-/// Bounds with room for no lock, for a few, or for many.
+/// Returns random limits for the locks in memory: with room for no lock, for a few, or for many.
 fn some_bounds(rng: &mut Rng) -> LockBounds {
     let mut pick = |sizes: [usize; 4]| sizes[rng.below(4) as usize];
     LockBounds {
@@ -158,7 +160,7 @@ fn all(keys: &[&str]) -> Vec<Bytes> {
     keys.iter().map(|key| bytes(key)).collect()
 }
 
-/// The timestamp of a millisecond.
+/// Returns the first timestamp of a millisecond.
 fn at(millis: u64) -> u64 {
     Timestamp::from_parts(millis, 0).0
 }
@@ -171,7 +173,7 @@ fn put(key: &str, value: &str) -> Mutation {
     Mutation { value: bytes(value), ..mutation(Op::Put, key) }
 }
 
-/// An optimistic two-phase prewrite whose first key is the primary. Its locks live for three seconds.
+/// Returns an optimistic two-phase prewrite whose first key is the primary. Its locks have a TTL of three seconds.
 fn prewrite(mutations: Vec<Mutation>, start_version: u64) -> PrewriteRequest {
     PrewriteRequest {
         primary_lock: mutations[0].key.clone(),

@@ -1,4 +1,4 @@
-//! Scans and GC passes against a history that forgets nothing.
+//! Compares scans and GC with a model that keeps every version.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use proto::txn::RegionGcRequest;
 
 use super::*;
 
-/// A key with its value; without a value if the key is locked.
+/// A key with its value. The value is missing if the key is locked.
 type Seen = (Bytes, Option<Bytes>);
 
 fn seen(pairs: Vec<KvPair>) -> Vec<Seen> {

@@ -1,4 +1,4 @@
-//! Requests that do not fit into one entry of the log (T25).
+//! Tests of requests that do not fit into one raft entry, and so are written in several batches (T25).
 
 use std::cell::Cell;
 
@@ -13,7 +13,7 @@ use super::*;
 use crate::{CommandProgress, Memory, Request};
 
 const KEYS: usize = 200;
-/// The primary key stands last in each request.
+/// The primary key sorts last, so it stands last in each request, and the leader must move it into the first batch.
 const PRIMARY: &str = "00199";
 
 fn keys(count: usize) -> Vec<Bytes> {
@@ -53,7 +53,8 @@ impl Region {
         self
     }
 
-    /// Lets the leader die after the first batch of a request, which must need more. Returns the next tenure.
+    /// Lets the leader die after the first batch of a request that needs several. Returns the region under its next
+    /// leader.
     fn interrupt<C: Command>(mut self, request: C) -> Self {
         self.sandbox.die_after(1);
         let answer = self.send(request).0.try_recv().unwrap().unwrap();
@@ -100,7 +101,8 @@ fn a_one_phase_commit_is_never_divided() {
     assert_eq!(region.stored(), [0, 0, KEYS]);
 }
 
-/// A store refuses this one batch, and so writes nothing. The sandbox takes it.
+/// A real store refuses the one oversized batch, and so writes nothing. The sandbox accepts it, so the test can see
+/// that it has both keys.
 #[test]
 fn a_prewrite_with_a_value_that_fits_no_entry_is_not_divided() {
     let mut region = Region::new().with_small_entries();
@@ -166,7 +168,7 @@ fn pessimistic_locks_come_and_go_in_parts_and_each_value_is_told_once() {
     assert_eq!(region.stored(), [0, 0, 1]);
 }
 
-/// More keys than client-java puts into one request, and than one part has.
+/// The requests have more keys than client-java puts into one, and more than the leader latches at a time.
 #[test]
 fn a_large_async_commit_is_checked_and_rolled_back() {
     const MANY: usize = 60_000;
@@ -176,7 +178,7 @@ fn a_large_async_commit_is_checked_and_rolled_back() {
     let check = CheckSecondaryLocksRequest { keys: keys.clone(), start_version: 10, ..Default::default() };
     assert!(region.call(check).locks.iter().map(|lock| &lock.key).eq(&keys) && keys.len() == MANY - 1);
 
-    // A few such lists would make an answer too large for its client.
+    // The list of secondaries is left out: a few such lists would make an answer too large for its client.
     assert!(region.get(PRIMARY, 20).error.unwrap().locked.unwrap().secondaries.is_empty());
     let listed = region.call(ScanLockRequest { max_version: 10, limit: KEYS as u32, ..Default::default() }).locks;
     assert!(listed[KEYS - 1].key == PRIMARY && listed[KEYS - 1].secondaries.is_empty());
@@ -185,7 +187,7 @@ fn a_large_async_commit_is_checked_and_rolled_back() {
     assert_eq!(region.stored(), [0, 0, MANY]);
 }
 
-/// Counts the bytes of an answer.
+/// A stand-in for the store that counts the bytes which an answer reserves.
 #[derive(Default)]
 struct Room(Cell<usize>);
 
@@ -212,7 +214,7 @@ impl Caller for Room {
     }
 }
 
-/// An answer has room for only three times the largest lock.
+/// The memory limit of an answer is only three times the size of the largest lock.
 #[test]
 fn short_secondary_keys_take_no_more_room_in_an_answer_than_in_their_lock() {
     const COUNT: usize = 70_000;

@@ -1,4 +1,4 @@
-//! Status checks, rollbacks and resolves.
+//! Tests of status checks, rollbacks and the resolution of locks.
 
 use proto::kvrpcpb::{
     Action, BatchRollbackRequest, CheckSecondaryLocksRequest, CheckTxnStatusRequest, CleanupRequest,
@@ -97,7 +97,7 @@ fn a_secondary_is_rolled_back_only_after_its_primary() {
         region.call(PrewriteRequest { primary_lock: bytes("elsewhere"), ..prewrite(vec![put("b", "1")], 10) });
         let mut rollback =
             region.send(BatchRollbackRequest { start_version: 10, keys: all(&["b"]), ..Default::default() });
-        // The first task fails.
+        // The first task for the store's resolver fails.
         assert_eq!(region.resolves.pop().unwrap().0.goal, Goal::RollBack);
         region.pass(200);
         assert!(rollback.poll().is_none());

@@ -1,4 +1,5 @@
-//! A read costs the same, however many records its key has.
+//! Tests that the cost of a read does not grow with the number of versions and rollbacks of its key. The cost is
+//! counted in *steps*: gets, and moves of cursors.
 
 use layer::{Caller, Layer, Step, Turn, Waker};
 use proto::kvrpcpb::{self, BatchRollbackRequest, ScanRequest};
@@ -8,7 +9,7 @@ use types::Instant;
 use super::*;
 use crate::{CommandProgress, Request, key};
 
-/// The caller of one slice of a request.
+/// A stand-in for the store in one evaluation (a *slice*) of a request.
 pub(super) struct Slice {
     pub(super) is_long: bool,
 }
@@ -43,7 +44,7 @@ impl Caller for Slice {
     }
 }
 
-/// The gets and moves of cursors that a request takes. It writes nothing.
+/// Returns how many steps a request takes. Its batch is not written.
 fn steps(region: &mut Region, request: Request) -> usize {
     let mvcc = region.sandbox.layer().clone();
     let descriptor = RegionDescriptor::default();
@@ -59,9 +60,10 @@ fn steps(region: &mut Region, request: Request) -> usize {
     spent(&turn, &*data)
 }
 
-/// The steps that a first slice has taken.
+/// Returns how many steps a request's first slice has taken.
 pub(super) fn spent(turn: &Turn<'_>, data: &dyn engine::StateRead) -> usize {
-    // A turn shows only when its steps are spent.
+    // A `Turn` only tells when its budget of steps is used up. So count the steps that are left, and compare with a new
+    // one.
     let left = |turn: &Turn<'_>| {
         std::iter::from_fn(|| (!turn.is_slice_over()).then(|| turn.get(ColumnFamily::Lock, b"").unwrap())).count()
     };
@@ -122,7 +124,7 @@ fn a_commit_below_later_records_is_not_passed() {
         let mut values = Vec::new();
         while !starts.is_empty() {
             let start_ts = starts.swap_remove(rng.below(starts.len() as u64) as usize);
-            // Without a check for conflicts, a version may land anywhere.
+            // Without a check for conflicts, a version may land below existing records of its key.
             let blind = |mutation| PrewriteRequest { for_update_ts: start_ts, ..prewrite(vec![mutation], start_ts) };
             match rng.below(4) {
                 0 => {
@@ -159,7 +161,8 @@ fn a_last_change_is_stored_where_earlier_releases_do_not_look() {
     );
 }
 
-/// A leader of an earlier release may commit the lock. The rollback would then lead readers past the version.
+/// A rollback record above another transaction's lock must not point readers to the version before it. A leader of an
+/// earlier release may commit that lock without correcting the pointer, and readers would skip the new version.
 #[test]
 fn an_async_lock_cannot_commit_below_an_earlier_rollback() {
     for is_prewritten in [false, true] {

@@ -1,4 +1,4 @@
-//! Prewrites, commits and their timestamps.
+//! Tests of prewrites, commits and their timestamps.
 
 use proto::kvrpcpb::write_conflict::Reason;
 use proto::kvrpcpb::{Assertion, AssertionLevel, BatchRollbackRequest, Context, DeleteRangeRequest, KeyRange as Range};
@@ -110,7 +110,7 @@ fn a_repeat_gets_the_first_answer_in_its_own_mode() {
     assert_eq!(region.call(request.clone()).min_commit_ts, 11);
     assert_eq!(region.call(PrewriteRequest { use_async_commit: false, ..request }), Default::default());
 
-    // A request beyond its max_commit_ts falls back as a whole, and stays so.
+    // A request beyond its `max_commit_ts` falls back to two-phase commit with all its keys, and so does its retry.
     let late = one_phase(prewrite(vec![put("x", "1"), put("y", "1")], 15));
     assert_eq!(region.call(PrewriteRequest { max_commit_ts: 20, ..late.clone() }), Default::default());
     assert_eq!(region.call(PrewriteRequest { try_one_pc: false, ..late }), Default::default());
@@ -131,8 +131,8 @@ fn a_rollback_and_a_version_may_share_a_timestamp() {
     assert_eq!(region.value("a", 11).as_deref(), Some("1"));
 }
 
-/// The version of a committed transaction may be collected before a status check or a client writes the rollback
-/// record.
+/// GC may remove the version of a committed transaction, and a status check or a client may then write a rollback
+/// record. So below the safe point that record does not prove a rollback.
 #[test]
 fn a_rollback_record_below_the_safe_point_makes_no_transaction_run_again() {
     let mut region = Region::new();

@@ -1,8 +1,21 @@
-//! Group commit: a batch of commands (calls of stored procedures) that share one raft entry (N2 to N4). The group makes
-//! two passes under the same latches:
+//! Group commit of stored procedures: the calls that wait at one region share one TSO request and one raft entry (N2 to
+//! N4). A call is a *command*, and the batch of calls is a *group*.
 //!
-//! 1. The *look* runs the commands on the newest versions, and finds the rows that they need.
-//! 2. The oracle gives each command its commit timestamp. The *run* repeats the commands there, and makes the batch.
+//! For example, 60 etcd clients put the same key. As transactions they would conflict, and all but one would have to
+//! retry. As a group they run one after the other at the leader, get 60 consecutive commit timestamps, and write 60
+//! versions in one entry.
+//!
+//! The group runs its commands in two *passes*, under the same latches:
+//!
+//! 1. The *look* runs the commands on the newest versions, to find the rows (encoded keys) that they need. If some of
+//!    these have no latch yet, the group latches them, and looks again.
+//! 2. The TSO gives each command its commit timestamp. The *run* repeats each command at that timestamp, and makes the
+//!    batch.
+//!
+//! A command that cannot go on, for example because it meets a lock, *leaves* the group without an effect.
+//!
+//! `pass` has one pass, and `queue` puts a command into the queue. `retire` finds the outcome of a command whose answer
+//! was lost, and `seal` stops late puts with a lease that is being revoked.
 
 mod pass;
 mod queue;
@@ -38,33 +51,35 @@ use crate::tasks::{LayerTask, ORACLE_PATIENCE};
 use crate::tenure::Memory;
 use crate::{key, limits};
 
-/// The first timestamp of a look. It lies above all versions.
+/// The made-up timestamp at which the first command runs in a look. It lies above all versions.
 const LOOK_AT: Timestamp = Timestamp(1 << 63);
-/// The last look adds no rows.
+/// The most looks of one group. In the last look, a command that needs a further row leaves the group.
 const MAX_LOOKS: u8 = 3;
 
 /// What a group keeps between its evaluations.
 pub(super) struct Group {
     stage: Stage,
-    /// The responses of the commands that have left without a write.
+    /// For each command, its response if it has left the group.
     left: Vec<Option<CommandResponse>>,
-    /// By plain key.
+    /// The rows that the group latches, by their keys before encoding.
     rows: BTreeMap<Bytes, Latched>,
     /// Whether a look has added rows, which have no latch yet.
     lacks_latches: bool,
     looks: u8,
-    /// The rows of the commands' ranges, their locks, and the walk over them.
+    /// The ranges that the commands may scan, in encoded keys.
     ranges: Vec<KeyRange>,
+    /// The locked rows in these ranges, copied from the leader's lock table before the snapshot.
     range_view: LockView,
     walk: Option<Walk>,
+    /// Tells the leader's caches for scans that the rows are being written.
     running_write: Option<RunningWrite>,
 }
 
 enum Stage {
     Look,
-    /// Waits until a moment for the last commit timestamp.
+    /// The group waits for the last of its commit timestamps from the TSO, at most until this moment.
     Asking(oneshot::Receiver<Timestamp>, Instant),
-    /// With the first commit timestamp.
+    /// The group has its commit timestamps, and this is the first of them.
     Run(Timestamp),
 }
 
@@ -76,7 +91,7 @@ impl Group {
         for command in &request.commands {
             let own_rows: Vec<_> = command.keys.iter().map(|key| (key.clone(), Latched::new(key))).collect();
             let own_ranges = encode_ranges(&command.ranges);
-            // One wrong command must not fail the others.
+            // An invalid command leaves alone, with an empty response. It must not fail the others.
             let fits = limits::fits_group(command)
                 && own_rows.iter().all(|(_, latched)| memory.range.contains(&latched.row))
                 && own_ranges.iter().all(|range| !range.is_empty() && memory.range.encloses(range));
@@ -96,7 +111,8 @@ impl Group {
         let Stage::Asking(answer, _) = &mut self.stage else { return self.latch(mvcc, memory, request) };
         let Ok(Some(last)) = answer.try_recv() else { return NOTHING };
         self.stage = Stage::Run(Timestamp(last.0 + 1 - request.commands.len() as u64));
-        // Before the wait for other writers, as for each read (T9).
+        // The commands read their ranges at these timestamps. So raise max_ts before the wait for other writers, as
+        // each read does (T9).
         if !planted!("group-keeps-max-ts") {
             memory.raise_max_ts(last.0);
         }
@@ -108,7 +124,8 @@ impl Group {
         self.rows.values_mut().for_each(|latched| latched.found = None);
         let mut rows: Vec<Bytes> = self.rows.values().map(|latched| latched.row.clone()).collect();
         self.running_write = Some(memory.gaps.write(rows.clone(), mvcc.shared_by_gaps()));
-        // Two groups with ranges would wait for each other's rows. So they share a latch, which is that of no row.
+        // Two groups with ranges could each wait for rows that the other one has latched. So all such groups take one
+        // common latch, on a key that is no valid row.
         if !self.ranges.is_empty() {
             rows.push(successor(&memory.range.start));
         }
@@ -117,7 +134,7 @@ impl Group {
         Access::Write { rows, blocks_from }
     }
 
-    /// Before the snapshot (T28).
+    /// Copies the locked rows of the group's ranges from the lock table. Call this before the snapshot (T28).
     pub(super) fn prepare(&mut self, memory: &Memory) {
         self.range_view = LockView::of_reader(memory.locks.stored_in(&self.ranges), Vec::new());
     }
@@ -150,7 +167,8 @@ impl Group {
         }
     }
 
-    /// Runs the commands that are still in the group. Gives the place, the timestamp and the effect of each that stays.
+    /// Runs the commands that are still in the group, at consecutive timestamps from `first` on. Returns the position,
+    /// the timestamp and the effect of each command that stays.
     fn pass(&mut self, context: Context<'_>, request: &GroupRequest, first: Timestamp) -> Result<Effects, Stop> {
         let runner = context.mvcc.runner();
         let mut pass = Pass::new(context, self, request, first);
@@ -171,17 +189,19 @@ impl Group {
         Ok(effects)
     }
 
-    /// Asks for the commit timestamps. Returns the end of the wait.
+    /// Requests the commit timestamps from the TSO. Returns the moment at which the group stops waiting for them.
     fn ask(&mut self, context: Context<'_>, request: &GroupRequest, pending: &mut Option<PendingGuard>) -> Instant {
         let staying = request.commands.iter().zip(&self.left).filter(|(_, left)| left.is_none());
         let starts = staying.map(|(command, _)| Timestamp(command.start_ts));
         let records = self.rows.values().filter_map(|latched| Some(latched.found.as_ref()?.newest));
-        // Read now, and not after the answer: the waiting readers go on raising max_ts.
+        // Read max_ts now, and not after the TSO's answer. New readers go on raising it, but they wait for the group's
+        // latches, so the commit timestamps need not lie above theirs.
         let max_ts = context.memory.max_ts();
         planted!("group-ignores-max-ts", max_ts = max_ts.min(Timestamp::ZERO));
         let above = starts.chain(records).fold(max_ts, Timestamp::max);
         let mut rows = self.rows.values().map(|latched| latched.row.clone());
-        // Before the question: a watch must not pass a timestamp that is on its way (W3).
+        // Enter the set of pending writes before the TSO request. Otherwise the resolved ts of a watch could pass a
+        // commit timestamp that is still on its way (W3).
         if let Some(first) = rows.next().filter(|_| !planted!("group-not-pending")) {
             let last = rows.next_back().unwrap_or_else(|| first.clone());
             *pending = Some(context.mvcc.pending().enter(above, above.next(), [first, last]).1);
@@ -193,7 +213,8 @@ impl Group {
         until
     }
 
-    /// Each answer waits for the batch, also that of a command without writes: it may show an earlier command's value.
+    /// Builds the batch, and the responses of all commands. Each response waits for the batch's apply, even that of a
+    /// command without writes, because it may show a value that an earlier command has written.
     fn write(&mut self, context: Context<'_>, request: &GroupRequest, effects: Effects) -> Evaluated<GroupResponse> {
         assert!(
             effects.is_empty() || matches!(self.stage, Stage::Run(_)),
@@ -232,7 +253,8 @@ impl Group {
 
 type Effects = Vec<(usize, Timestamp, Effect)>;
 
-/// Where a command lies, for splits by load. A split inside would make it a transaction, so all its keys count.
+/// Returns the range of a command, as a sample for load-based splits. All its keys count: after a split between them,
+/// the command would have to run as a transaction.
 fn sample(command: &CommandRequest) -> KeyRange {
     key::span(command).unwrap_or_default()
 }

@@ -1,5 +1,9 @@
-//! One pass over the batch of a group commit: the data as each command (a call of a stored procedure) sees them, and
-//! the reasons for which a command leaves the batch (N4).
+//! One pass over the commands of a group commit: the data as each command sees them, and the reasons for which a
+//! command leaves the group without an effect (N4).
+//!
+//! A *command* is a call of a stored procedure. It sees the snapshot, and over it the writes of the earlier commands.
+//! The first pass is the *look*, which runs at made-up timestamps, and only finds the rows (encoded keys) to latch. The
+//! last pass is the *run*, at the real commit timestamps. A *record* is a version or a rollback.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -24,26 +28,30 @@ use crate::procedures::{Effect, Runner};
 use crate::record::Lock;
 use crate::versions::{Version, plain};
 
-/// The largest answer of a command. No budget of memory can refuse an answer after its write.
+/// The most bytes of a command's answer. The limit is fixed, because the store's memory budget cannot refuse an answer
+/// after its write.
 const MAX_ANSWER_BYTES: usize = 64 << 10;
-/// A command may read each of its rows a few times.
+/// The most pairs that one command reads. It may read each of its rows a few times.
 const MAX_COMMAND_READS: usize = 4 * MAX_COMMAND_ROWS;
-/// The bounds of a pass: the latched rows, the writes, and the bytes of the read values.
+/// The most rows that a group latches, and the most that it writes.
 const MAX_ROWS: usize = 16 << 10;
+/// The most bytes of values that one pass reads.
 const MAX_READ_BYTES: usize = 16 << 20;
 /// The most bytes of a version in a batch, beside its value and two copies of its row.
 const VERSION_BYTES: usize = 128;
 
 /// Why a command does not go on.
 pub(super) enum Left {
-    /// Only this command leaves the batch. `None`: the caller falls back to a transaction.
+    /// Only this command leaves the group, with this outcome. With `None`, its caller falls back to a transaction.
     Alone(Option<Box<Outcome>>),
-    /// The whole pass ends.
+    /// The whole pass ends with this error.
     All(ReadError),
 }
 
+/// The command cannot run in a group, and its caller must run a transaction.
 const UNFIT: Left = Left::Alone(None);
 
+/// Returns the outcome that makes the caller send the command again, for a later group.
 fn again() -> Left {
     Outcome::Again(true).into()
 }
@@ -73,7 +81,7 @@ pub(super) struct Latched {
 pub(super) struct Found {
     value: Value,
     lock: Option<Box<Lock>>,
-    /// The timestamp of the newest record.
+    /// The timestamp of the row's newest record.
     pub(super) newest: Timestamp,
 }
 
@@ -83,7 +91,8 @@ impl Latched {
     }
 }
 
-/// Whether a full disk refuses a command (T8). A revoke must never be easier than a renewal (X12).
+/// Returns whether a full disk refuses a command (T8). Deletes pass a full disk. Keep-alives must pass it too, or a
+/// lease could be revoked while its owner cannot renew it (X12).
 pub(super) fn needs_room(command: &CommandRequest, effect: &Effect) -> bool {
     !command.passes_full_disk && effect.mutations.iter().any(|mutation| mutation.op() != Op::Del)
 }
@@ -94,13 +103,13 @@ pub(super) struct Pass<'a, 'b> {
     request: &'b GroupRequest,
     /// The timestamp of the first command.
     first: Timestamp,
-    /// The writes of the earlier commands, over the pairs of the scanned ranges.
+    /// The pairs that were read from the scanned ranges, overlaid with the writes of the earlier commands.
     values: BTreeMap<Bytes, Value>,
     scanned: Vec<KeyRange>,
     read_bytes: usize,
     written_bytes: usize,
     written_rows: usize,
-    /// The pairs that the present command has got.
+    /// How many pairs the present command has read.
     reads: usize,
 }
 
@@ -112,16 +121,18 @@ impl<'a, 'b> Pass<'a, 'b> {
 
     /// Runs a command. The later commands see its writes only if it stays in the group.
     pub(super) fn run(&mut self, runner: &Runner, command: &CommandRequest, at: Timestamp) -> Result<Effect, Left> {
-        // Before the credit, or the old holder of a lease would renew beside the new one. The prewrite of the caller's
-        // transaction then gets the refusal (M8).
+        // A standby runs no command. Check that before a keep-alive is answered from memory, or the old holder of a
+        // lease would renew it here while the primary has a new holder. The caller falls back to a transaction, whose
+        // prewrite gets the standby's error (M8).
         if self.context.mvcc.role().is_standby() && !(planted!("credit-in-standby") && command.has_credit) {
             return Err(UNFIT);
         }
         if let Some(done) = self.renew_on_credit(command)? {
             return Err(Outcome::Done(done).into());
         }
-        // Under the latches, so a `Retire` either has raised the fence, or waits for the batch (N5). And after the
-        // snapshot (T18).
+        // A caller that has lost its answer sends `Retire`, which raises the fence, so that the command cannot run
+        // later. This check is under the latches, so `Retire` either has raised the fence, or waits for the batch (N5).
+        // It is also after the snapshot, as a check of the safe point must be (T18).
         let fence = self.context.memory.fence().max(self.context.mvcc.safe_points().txn);
         if command.start_ts <= fence.0 {
             return Err(Outcome::Fence(fence.0).into());
@@ -136,8 +147,12 @@ impl<'a, 'b> Pass<'a, 'b> {
         checked.map(|()| effect)
     }
 
-    /// Under the latches, so a `Seal` either has raised its seal, or waits for the batch. The fence lies above the
-    /// seals that earlier leaders have got (X17), and the epoch above those of another primary.
+    /// Refuses a command whose tickets are too old (X17). A *ticket* allows a put to attach a key to a lease of another
+    /// region. A revoke invalidates the earlier tickets with a *seal*, a timestamp in this store's memory.
+    ///
+    /// The check is under the latches, so a `Seal` request either has raised its seal, or waits for the batch. Seals
+    /// that this store has not got are covered too: the leader's fence lies above those at earlier leaders, and the
+    /// epoch of the cluster's role above those in an earlier primary cluster.
     fn check_tickets(&self, tickets: &Tickets) -> Result<(), Left> {
         let fence = if planted!("ticket-outlives-tenure") { Timestamp::ZERO } else { self.context.memory.fence() };
         let seals = tickets.leases.iter().map(|lease| self.context.mvcc.seals().of(*lease));
@@ -145,7 +160,9 @@ impl<'a, 'b> Pass<'a, 'b> {
         if tickets.commit_ts <= sealed { Err(Outcome::Sealed(sealed).into()) } else { Ok(()) }
     }
 
-    /// A renewal on credit needs no timestamp, so it leaves with the look (X13). A lock may be a committed revoke.
+    /// Answers a keep-alive from memory, if the last written one has stored enough TTL slack (X13). Such a command
+    /// needs no timestamp, so it leaves the group in the look. Returns `None` if the command must run as usual. That
+    /// includes a lease whose key is locked, because the lock may belong to a committed revoke.
     fn renew_on_credit(&mut self, command: &CommandRequest) -> Result<Option<Done>, Left> {
         if !command.has_credit {
             return Ok(None);
@@ -163,7 +180,8 @@ impl<'a, 'b> Pass<'a, 'b> {
         effect.ok_or(left)
     }
 
-    /// Checks a transaction's reads and writes (N6). In doubt, its prewrite and its validation decide.
+    /// Serves a command that commits a client's transaction: checks that none of its keys has changed since its start,
+    /// or has a prewritten put or delete (N6). If that fails, the client falls back to two-phase commit, which decides.
     fn commit(&mut self, command: &CommandRequest) -> Result<Effect, Left> {
         for key in command.keys.iter().filter(|_| !planted!("commit-unvalidated")) {
             if self.has_changed(key, command)? || self.latched(key)?.lock.is_some_and(|lock| lock.kind.is_data()) {
@@ -173,7 +191,8 @@ impl<'a, 'b> Pass<'a, 'b> {
         Ok(Effect { mutations: command.mutations.clone(), answer: Bytes::new() })
     }
 
-    /// Whether a key has a record since a command's start, or gets one from an earlier command.
+    /// Returns whether a key has a record above the command's start timestamp, or is written by an earlier command of
+    /// the group.
     fn has_changed(&mut self, key: &Bytes, command: &CommandRequest) -> Result<bool, Left> {
         let is_written = |value: &Value| value.as_ref().is_none_or(|(_, at)| *at >= self.first);
         Ok(self.values.get(key).is_some_and(is_written) || self.latched(key)?.newest.0 > command.start_ts)
@@ -190,7 +209,8 @@ impl<'a, 'b> Pass<'a, 'b> {
             let key = &mutation.key;
             let found = self.latched(key)?;
             self.check_free(key, found.lock.as_deref())?;
-            // As in a prewrite, a delete above the start stops a late insert (F4).
+            // As in a prewrite, an insert also conflicts with a delete after its start. A client relies on that to stop
+            // its own late insert (F4).
             if mutation.op() == Op::Insert && (found.value.is_some() || self.has_changed(key, command)?) {
                 return Err(UNFIT);
             }
@@ -205,7 +225,8 @@ impl<'a, 'b> Pass<'a, 'b> {
         Ok(())
     }
 
-    /// The range lock comes first: a wait for it has an order, and a wait for its owner's locks has none.
+    /// Makes the command leave if a key has an advisory range lock, or has `lock`. The range lock is reported first:
+    /// its waiters are served in order, but those for the key locks of its owner are not.
     fn check_free(&self, key: &Bytes, lock: Option<&Lock>) -> Result<(), Left> {
         if self.context.is_range_locked(key, 0) {
             return Err(Outcome::RangeLocked(key.clone()).into());
@@ -243,7 +264,8 @@ impl<'a, 'b> Pass<'a, 'b> {
         Ok(pair((key, self.values.get(key).unwrap_or(&found.value))))
     }
 
-    /// A row before the group. A look adds the row to those that need a latch.
+    /// Returns the state of a key before the group's writes. In a look, an unknown key is added to the rows that need a
+    /// latch.
     fn latched(&mut self, key: &Bytes) -> Result<Found, Left> {
         let context = self.context;
         let group = &mut *self.group;
@@ -266,7 +288,8 @@ impl<'a, 'b> Pass<'a, 'b> {
                 found.insert(Found { value, lock: context.lock(row)?.map(Box::new), newest })
             }
         };
-        // The timestamps lie only above the rows that the look has read.
+        // The commit timestamps lie above the records that the look has read. A row that is first read in the run may
+        // have a newer record.
         if found.newest >= self.first { Err(again()) } else { Ok(found.clone()) }
     }
 
@@ -288,7 +311,8 @@ impl<'a, 'b> Pass<'a, 'b> {
         Ok(pairs)
     }
 
-    /// Reads a whole range for all commands. That is right if no version lies among their timestamps.
+    /// Reads a whole range once, for all commands of the pass. One read is right for all their timestamps only if no
+    /// version lies among these. Otherwise the command must be sent again.
     fn read_range(&mut self, mut rest: KeyRange) -> Result<(), Left> {
         // The group has waited only for the writers of the declared ranges.
         if !self.group.ranges.iter().any(|declared| declared.encloses(&rest)) {
@@ -303,7 +327,8 @@ impl<'a, 'b> Pass<'a, 'b> {
         while !rest.is_empty() {
             let turn = self.context.turn;
             if turn.is_slice_over() {
-                // A worker for long reads begins the pass anew.
+                // The time for this evaluation is used up. After a short one, a worker for long reads begins the pass
+                // anew. After a long one, the command must be sent again.
                 return Err(if turn.is_long() { again() } else { ReadError::from(EngineError::Unfinished).into() });
             }
             let walk = self.group.walk.as_mut().expect("a group with ranges has a walk");
@@ -320,7 +345,7 @@ impl<'a, 'b> Pass<'a, 'b> {
 
     fn take_row(&mut self, reader: &Reader<'_>, Row { row, version, lock }: Row) -> Result<(), Left> {
         let key = plain(&row)?;
-        // A lock that the look meets may be gone before the run.
+        // The look ignores locks in ranges, because they may be gone before the run.
         let lock = lock.filter(|_| self.first != LOOK_AT && !planted!("group-passes-locks"));
         if let Some(lock) = lock.filter(|lock| matches!(reader.meaning(&key, lock), Meaning::Blocks(_))) {
             self.check_free(&key, Some(&lock))?;

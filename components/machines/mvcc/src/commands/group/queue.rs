@@ -1,5 +1,8 @@
-//! Queues a call of a stored procedure for group commit (N2). Also tells the reaper, which revokes expired leases, of
-//! the keep-alives among these calls (X12, X13).
+//! Queues a call of a stored procedure for group commit (N2), and answers the requests of reapers.
+//!
+//! A *reaper* is the task of a store that revokes expired leases. A keep-alive is a call of a stored procedure, and may
+//! wait long for a slow disk. So the store notes it on arrival, and a reaper asks for such keep-alives before it
+//! revokes a lease (X12, X13). The *epoch* here numbers the cluster's role as primary or standby.
 
 use std::time::Duration;
 
@@ -38,7 +41,8 @@ pub(in crate::commands) fn enqueue(
     mvcc.queue(LayerTask::Command(Box::new(QueuedCommand { header: call.header, timeout, command, responder })));
 }
 
-/// Whether no reaper needs to hear of a renewal here: it is written, its lease has ended, or another store leads.
+/// Returns whether the note of a keep-alive can be dropped after this result: the keep-alive is written, its lease has
+/// ended, or another store leads the region.
 fn ends_note(result: &Result<Answer, RequestError>) -> bool {
     matches!(
         result,
@@ -47,7 +51,8 @@ fn ends_note(result: &Result<Answer, RequestError>) -> bool {
     )
 }
 
-/// The epoch under which a reaper must have counted. In a standby no reaper has it.
+/// Returns the epoch in which a reaper must have timed a lease before it may revoke it. In a standby the result is
+/// `u64::MAX`, which no reaper has.
 fn epoch_of_reapers(context: Context<'_>) -> u64 {
     match context.mvcc.role() {
         _ if planted!("reapers-count-in-standby") => 0,
@@ -56,6 +61,7 @@ fn epoch_of_reapers(context: Context<'_>) -> u64 {
     }
 }
 
+/// Tells a reaper whether it has one of the three slots for tracking the expiry of leases (X20). A standby gives none.
 pub(in crate::commands) fn seat(context: Context<'_>, request: &SeatRequest) -> SeatResponse {
     match epoch_of_reapers(context) {
         u64::MAX => SeatResponse::default(),
@@ -63,12 +69,15 @@ pub(in crate::commands) fn seat(context: Context<'_>, request: &SeatRequest) -> 
     }
 }
 
+/// Tells a reaper how long a lease still lives by the keep-alives in this leader's memory. If no time is left, one
+/// reaper at a time is chosen to revoke the lease (X21).
 pub(in crate::commands) fn last_renewal(context: Context<'_>, request: &RenewalRequest) -> RenewalResponse {
     let now = context.turn.now();
     let ttl = Duration::from_millis(request.ttl_ms);
     let credits = &context.memory.credits;
     let arrived = context.mvcc.renewals().left(renewals::name(&request.key), ttl, now);
-    // The owner may have renewed at another primary since the reaper began to count (M10).
+    // A reaper of an older epoch must wait a whole TTL: the owner may have renewed the lease in another cluster that
+    // was the primary meanwhile (M10).
     let is_outdated = request.reaper != 0 && request.epoch < epoch_of_reapers(context);
     let left = if is_outdated { ttl } else { arrived.max(credits.left(&request.key, ttl, now)) };
     let wants_turn = left.is_zero() && request.reaper != 0;

@@ -1,5 +1,8 @@
-//! Looks for the commit of a command (a call of a stored procedure) whose answer was lost (N5). The declaration has
-//! raised the fence, so a late copy of the command cannot run.
+//! Serves `Retire`, which finds out whether a call of a stored procedure has committed, after its answer was lost (N5).
+//!
+//! Before this code runs, the request has raised the leader's *fence* to the call's start timestamp, so a late copy of
+//! the call is refused. It has also waited for the running writers. So the call has committed exactly if one of its
+//! keys has a version with that start timestamp.
 
 use layer::Step;
 use proto::txn::{RetireRequest, RetireResponse};

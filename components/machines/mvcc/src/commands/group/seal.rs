@@ -1,5 +1,9 @@
-//! Reads which leases some keys have (X17). The declaration has raised the seals, and has waited for the holders of the
-//! latches. So each put with an older ticket is applied by now, or never will be.
+//! Serves `Seal`, which reads the leases that some keys are attached to, for example before a revoke deletes these keys
+//! (X17).
+//!
+//! A put may attach a key to a lease of another region only with a *ticket* from that region. Before this code runs,
+//! the request has *sealed* the leases, so that this store refuses their older tickets. It has also waited for the
+//! holders of the latches. So each put with an older ticket is applied by now, or never will be.
 
 use layer::Step;
 use proto::txn::leased_keys::Key;
@@ -17,14 +21,15 @@ pub(in crate::commands) fn seal(
     request: &SealRequest,
     progress: &mut CommandProgress,
 ) -> Evaluated<SealResponse> {
-    // A put with an older ticket may have committed above the caller's start.
+    // Read the newest versions: a put with an older ticket may have committed above the caller's start timestamp.
     let at = if planted!("seal-reads-at-start") { Timestamp(request.start_ts) } else { Timestamp::MAX };
     let versions = context.versions();
     for (row, key) in progress.rows.iter().zip(&request.keys).skip(progress.done) {
         if context.turn.is_slice_over() {
             return Ok(Step::More);
         }
-        // The transaction of a lock may be committed, and the newest version is then an old one.
+        // Report a lock, so that the caller resolves it. Its transaction may be committed, and the newest version is
+        // then out of date.
         if let Some(lock) = context.lock(row)?.filter(|lock| lock.kind.is_data() && !planted!("seal-passes-lock")) {
             progress.locks.push(lock_info(key, &lock));
         } else if let Some(version) = versions.visible(row, at)?.filter(Version::has_value)
