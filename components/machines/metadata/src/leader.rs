@@ -168,7 +168,9 @@ impl Leader {
             plan.meta.cluster.kind = config.kind;
             plan.writes.push(Record::Cluster(plan.meta.cluster).put());
         }
-        plan.writes.extend((is_fresh && config.level > 0).then(|| Record::Level(plan.meta.level).put()));
+        if is_fresh && config.level > 0 {
+            plan.writes.push(Record::Level(plan.meta.level).put());
+        }
         Ok((leader, plan))
     }
 

@@ -231,7 +231,10 @@ pub fn rebuild(
         others.filter(|other| other.instance == Some(InstanceId::BANNED)).map(|other| other.id).collect();
     surveys.retain(|store, _| !banned.contains(store));
     let regions = newest(surveys.values().flat_map(|survey| &survey.regions));
-    let first = surveys.values().next().filter(|_| regions.counts().known > 0).ok_or(RebuildError::Nothing)?;
+    if regions.counts().known == 0 {
+        return Err(RebuildError::Nothing);
+    }
+    let first = surveys.values().next().ok_or(RebuildError::Nothing)?;
     let cluster = first.cluster;
     let kind = kind(&surveys)?;
     let mut missing = missing(&surveys, &regions);
@@ -240,7 +243,7 @@ pub fn rebuild(
         found: surveys.values().map(|survey| address(&survey.description)).collect(),
         missing: missing.iter().map(address).collect(),
     };
-    if let Some(lack) = lack(&roll, &regions).filter(|_| !incomplete) {
+    if !incomplete && let Some(lack) = lack(&roll, &regions) {
         return Err(RebuildError::Incomplete { roll, lack });
     }
     let bounds = bounds(&surveys, missing.is_empty(), unix_ms);

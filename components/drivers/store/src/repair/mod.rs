@@ -177,11 +177,12 @@ impl Repair {
         let unreadable = regions.iter().filter(|view| self.covers(&view.descriptor)).map(|view| view.descriptor.id);
         let unreadable = unreadable.collect();
         let state = self.state.lock();
+        let clean_at = if has_marks { None } else { state.clean_at };
         Soundness {
             damage: state.damage.clone(),
             unreadable,
             cause: state.marks.first().map(|mark| mark.cause.clone()),
-            scrubbed_ago: state.clean_at.filter(|_| !has_marks).map(|began| self.env.clock.now().since(began)),
+            scrubbed_ago: clean_at.map(|began| self.env.clock.now().since(began)),
             scrub_error: state.scrub_error.clone(),
         }
     }
@@ -221,7 +222,7 @@ impl Repair {
         if state.marks.len() > MAX_MARKS {
             return;
         }
-        let keys = keys.filter(|_| state.marks.len() < MAX_MARKS).cloned();
+        let keys = if state.marks.len() < MAX_MARKS { keys.cloned() } else { None };
         error!(self.env.logger, "a file cannot be read: whole replicas take over";
             "keys" => keys.as_ref().map(ToString::to_string), "code" => error.code().0, "cause" => error.cause());
         let mismatches = error.is_damaged_file().then_some(0);

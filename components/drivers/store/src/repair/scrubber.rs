@@ -119,7 +119,10 @@ impl Scrubber {
             if planted!("damage-overwritten") || planted!("damaged-file-deleted") && self.delete_keys(&mark) {
                 return self.end_mark(number);
             }
-            mark.due = mark.due.filter(|_| !repair.record(mark.cause.clone()));
+            let is_recorded = repair.record(mark.cause.clone());
+            if is_recorded {
+                mark.due = None;
+            }
         }
         repair.state.lock().marks[number] = mark;
     }
@@ -140,7 +143,12 @@ impl Scrubber {
         } else {
             files.retain(|(_, file)| file.keys.is_none() || mark.covers(file.keys.as_ref()));
         }
-        Ok(files.into_iter().find_map(|listed| self.verify(&listed).err().map(|error| (listed.1, error))))
+        for listed in files {
+            if let Err(error) = self.verify(&listed) {
+                return Ok(Some((listed.1, error)));
+            }
+        }
+        Ok(None)
     }
 
     fn end_mark(&self, number: usize) {

@@ -118,6 +118,8 @@ impl MetaUpdate<'_> {
     }
 
     fn set_safe_points(&mut self, at: Moment, points: SafePoints) {
+        let old = self.meta.safe_points;
+        assert!(points.gc >= old.gc && points.txn >= old.txn, "T18: safe points only advance");
         if points == self.meta.safe_points {
             return;
         }
@@ -162,6 +164,7 @@ impl MetaUpdate<'_> {
     /// Call it before the cluster's first timestamp. The stores' disks have random instances, which tell apart two
     /// clusters of the same millisecond.
     pub(crate) fn note_birth(&mut self, at: Moment) {
+        assert_eq!(self.meta.timestamp_bound_ms, 0, "W21: the birth is noted before the first timestamp");
         let instances = Vec::from_iter(self.meta.joined().values().map(|instance| instance.0));
         let logical = Seed(self.meta.cluster.id.0).hash(&instances) as u32 & Timestamp::MAX_LOGICAL;
         let birth = Timestamp::from_parts(self.oracle.present(at).physical_ms().saturating_sub(1), logical);
@@ -170,7 +173,9 @@ impl MetaUpdate<'_> {
     }
 
     pub(super) fn delete_barrier(&mut self, name: &[u8]) -> Option<Barrier> {
-        self.meta.barriers.get(name).filter(|_| name != BIRTH)?;
+        if name == BIRTH || !self.meta.barriers.contains_key(name) {
+            return None;
+        }
         self.writes.push(RecordWrite::Delete(barrier_key(name)));
         Arc::make_mut(&mut self.meta.barriers).remove(name)
     }
@@ -188,8 +193,11 @@ impl MetaUpdate<'_> {
         self.forget_expired(at);
         let is_collector = service == COLLECTOR && !self.is_raw();
         // The collector of a raw cluster acts by the oldest service, and does not move the transaction safe point.
-        let oldest =
-            self.meta.oldest_barrier(self.barrier_time_ms(at)).filter(|_| self.is_raw()).map(|(_, barrier)| barrier.at);
+        let oldest = if self.is_raw() {
+            self.meta.oldest_barrier(self.barrier_time_ms(at)).map(|(_, barrier)| barrier.at)
+        } else {
+            None
+        };
         if ttl_seconds <= 0 {
             self.delete_barrier(&service);
         } else if is_collector {
@@ -199,7 +207,8 @@ impl MetaUpdate<'_> {
         } else if safe_point >= self.meta.safe_points.txn.max(oldest.unwrap_or_default()) {
             self.set_barrier(at, service, safe_point, Duration::from_secs(ttl_seconds.cast_unsigned()))?;
         }
-        Ok(match self.meta.oldest_barrier(self.barrier_time_ms(at)).filter(|_| !is_collector) {
+        let reported = if is_collector { None } else { self.meta.oldest_barrier(self.barrier_time_ms(at)) };
+        Ok(match reported {
             Some((service, barrier)) => ServiceAnswer {
                 service: service.clone(),
                 ttl_seconds: barrier.ttl_seconds(self.barrier_time_ms(at)),

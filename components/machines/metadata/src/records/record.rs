@@ -212,10 +212,13 @@ impl Record {
             }
             Self::Level(level) => record.u32(level.demanded).u32(level.reached),
             Self::SafePoints(SafePoints { gc, txn, history, role }) => {
-                let role = role.to_numbers().into_iter().filter(|_| self.version() == ROLE_VERSION);
-                let has_history = (self.version() == ROLE_VERSION).then_some(u64::from(history.is_some()));
-                let numbers = [gc.0, txn.0].into_iter().chain(role).chain(has_history);
-                numbers.chain(history.map(Timestamp::get)).fold(record, Writer::u64)
+                let mut numbers = vec![gc.0, txn.0];
+                if self.version() == ROLE_VERSION {
+                    numbers.extend(role.to_numbers());
+                    numbers.push(u64::from(history.is_some()));
+                }
+                numbers.extend(history.map(Timestamp::get));
+                numbers.into_iter().fold(record, Writer::u64)
             }
             Self::Setting(name, value) => record.bytes(name.as_bytes()).bytes(value.as_bytes()),
             Self::Barrier(name, barrier) => record.bytes(name).u64(barrier.at.0).u64(barrier.expires_unix_ms),
@@ -351,7 +354,7 @@ fn read_safe_points(version: u8, reader: &mut Reader<'_>) -> Result<SafePoints, 
         role.iter_mut().try_for_each(|number| reader.u64().map(|read| *number = read))?;
         has_history = reader.u64()? != 0;
     }
-    let history = has_history.then(|| reader.u64().map(Timestamp)).transpose()?;
+    let history = if has_history { Some(Timestamp(reader.u64()?)) } else { None };
     Ok(SafePoints { gc, txn, history, role: ClusterRole::from_numbers(role) })
 }
 

@@ -151,7 +151,7 @@ impl Repairs {
     /// How the repair of a store stands, or how it has lately ended.
     pub(crate) fn status(&self, facts: Facts<'_>, store: StoreId) -> Option<RepairStatus> {
         let status = |damage: &Damage, state, detail| Some(RepairStatus { damage: damage.clone(), state, detail });
-        let rebuild = facts.meta.rebuilds.get(&store).filter(|_| facts.meta.live_store(store).is_ok());
+        let rebuild = if facts.meta.live_store(store).is_ok() { facts.meta.rebuilds.get(&store) } else { None };
         let case = self.cases.get(&store);
         if let Some(RebuildRecord { successor: Some(successor), damage, .. }) = rebuild {
             let rest = match facts.placement.cluster().peers(store) {

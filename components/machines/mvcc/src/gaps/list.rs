@@ -91,6 +91,7 @@ impl GapList {
 
     /// Adds a gap that is not empty. It takes the place of the parts that it overlaps.
     pub(super) fn insert(&mut self, new: Gap) {
+        assert!(!new.range.is_empty(), "the list holds no empty gap");
         if self.has(&new.range) {
             return;
         }
@@ -115,7 +116,7 @@ impl GapList {
         let is_alone = |place: &usize| !touches_next(*place) && !place.checked_sub(1).is_some_and(touches_next);
         let smallest = (0..self.0.len()).filter(is_alone).min_by_key(|place| self.0[*place].rows);
         let is_useful = smallest.is_none_or(|place| self.0[place].rows >= bounds.min_rows);
-        if let Some(place) = self.cheapest_join().filter(|_| is_useful) {
+        if is_useful && let Some(place) = self.cheapest_join() {
             self.join(place);
             return false;
         }

@@ -73,6 +73,13 @@ impl TallyList {
     }
 
     fn replace(&mut self, places: std::ops::Range<usize>, new: Option<Arc<Tally>>) {
+        if let Some(new) = &new {
+            let precedes = |low: &KeyRange, high: &KeyRange| !low.is_below_end(&high.start);
+            let fits_left = self.tallies[..places.start].last().is_none_or(|left| precedes(&left.range, &new.range));
+            let fits_right = self.tallies.get(places.end).is_none_or(|right| precedes(&new.range, &right.range));
+            assert!(!new.range.is_empty(), "a cached count has a range that is not empty");
+            assert!(fits_left && fits_right, "the cached counts stay sorted and disjoint");
+        }
         self.bytes += new.as_ref().map_or(0, |tally| tally.bytes());
         self.bytes -= self.tallies.splice(places, new).map(|tally| tally.bytes()).sum::<usize>();
     }
@@ -119,7 +126,8 @@ impl State {
     ) -> bool {
         let before = self.tallies.len();
         let mut has_changed = false;
-        for row in rows.iter().filter(|_| !planted!("tally-outlives-write")) {
+        planted!("tally-outlives-write", rows = &rows[..0]);
+        for row in rows {
             has_changed |= self.tallies.note(row, floor, self.counted_at, bounds);
         }
         store.metrics.tallies[GapEvent::Lost].inc_by((before - self.tallies.len()) as u64);
@@ -143,7 +151,10 @@ impl Gaps {
     /// Begins to follow the writes for a count; `None` if the tenure keeps no tallies. max_ts must have reached `at`,
     /// and the count's snapshot must come later.
     pub(crate) fn watch_tallies(self: &Arc<Self>, at: Timestamp) -> Option<TallyWatch> {
-        let watch = (self.bounds.tally_keys > 0).then(|| self.watch())?;
+        if self.bounds.tally_keys == 0 {
+            return None;
+        }
+        let watch = self.watch();
         let mut state = self.state.lock();
         state.counted_at = state.counted_at.max(at);
         let known = Arc::clone(&state.tallies);
@@ -216,7 +227,10 @@ impl TallyWatch {
     fn catch_up(&self, mut list: Arc<TallyList>, state: &State) -> Arc<TallyList> {
         let has_range_delete =
             state.range_deletes_begun != self.range_deletes && !planted!("tally-misses-range-delete");
-        let Some(written) = state.written_since(self.watch.position).filter(|_| !has_range_delete) else {
+        if has_range_delete {
+            return Arc::default();
+        }
+        let Some(written) = state.written_since(self.watch.position) else {
             return Arc::default();
         };
         // These writes may have committed below a later count, so no tally moves to that count's timestamp.

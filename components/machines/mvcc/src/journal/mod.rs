@@ -144,7 +144,7 @@ impl Journal {
         self.run(false, move |journal, store| {
             let beginning = journal.visit(store, &range, visit, |active| {
                 let is_beginning = !active.index.select(&range, Part::is_beginning).is_empty();
-                is_beginning.then(|| active.subscriptions.get(&range).change())
+                if is_beginning { Some(active.subscriptions.get(&range).change()) } else { None }
             });
             beginning.map_or_else(|| Subscribed::Ready(store.stores_in(&range)), Subscribed::Beginning)
         })

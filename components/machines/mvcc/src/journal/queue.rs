@@ -153,7 +153,13 @@ impl Inner {
 
 impl Tap for Queue {
     fn written(&self, changes: &[StateOp]) {
-        self.fill(|inner| changes.iter().filter(|change| self.add(inner, change)).count() > 0);
+        self.fill(|inner| {
+            let mut has_added = false;
+            for change in changes {
+                has_added |= self.add(inner, change);
+            }
+            has_added
+        });
     }
 
     fn replaced(&self, range: &KeyRange) {

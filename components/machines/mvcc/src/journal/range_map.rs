@@ -72,7 +72,9 @@ impl<T: Copy + PartialEq> RangeMap<T> {
             if range.is_below_end(border) {
                 *value = change(*value);
             }
-            needless.extend((before == Some(*value)).then(|| border.clone()));
+            if before == Some(*value) {
+                needless.push(border.clone());
+            }
             before = Some(*value);
         }
         for border in needless {
