@@ -1,4 +1,8 @@
-//! A bounded list of gaps: how a gap is cut, added, joined and forgotten (G4).
+//! A bounded, sorted list of gaps, and the ways in which a gap is cut, added, joined and evicted (G4).
+//!
+//! A *gap* is a key range that scans can skip, because all its rows are dead. A *row* is one user key with its lock and
+//! its MVCC versions. A row is *dead* if it has no lock, and no value in its newest version. Gaps that touch each other
+//! form a *chain*, which a scan skips with one seek.
 
 use bytes::Bytes;
 use types::{KeyRange, Timestamp};
@@ -6,23 +10,23 @@ use types::{KeyRange, Timestamp};
 use super::GapBounds;
 use crate::key;
 
-/// About the memory of a key beside its bytes: the count of its owners, and the allocator's share.
+/// An estimate of the memory that a key needs beside its bytes: its reference count, and the allocator's overhead.
 pub(super) const KEY_OVERHEAD_BYTES: usize = 48;
 
-/// A range of dead rows (G2). Its borders lie between rows.
+/// A range of dead rows (G2). The range never begins or ends among the versions of one row.
 #[derive(Clone, Debug)]
 pub(crate) struct Gap {
     pub(crate) range: KeyRange,
-    /// The newest delete in the range.
+    /// The commit timestamp of the newest delete in the range. A reader below this timestamp must not skip the gap.
     pub(crate) since: Timestamp,
-    /// The dead rows that a scan has passed here. Cuts and GC do not lower the count.
+    /// The number of dead rows that a scan has passed here. Cuts and GC do not lower the number.
     pub(crate) rows: u64,
-    /// A key among the dead rows. The range may reach far beyond them, so a cut keeps the side with this key.
+    /// A key among the dead rows. The range may reach far beyond these rows, so a cut keeps the side with this key.
     pub(crate) anchor: Bytes,
 }
 
 impl Gap {
-    /// Takes a row out of the gap. The range may become empty.
+    /// Takes a written row out of the gap, and keeps only the side with the anchor. The range may become empty.
     pub(crate) fn cut(&mut self, row: &[u8]) {
         if !self.range.contains(row) {
             return;
@@ -39,10 +43,10 @@ impl Gap {
     }
 }
 
-/// Gaps that touch.
+/// A run of gaps that touch each other.
 pub(crate) struct Chain {
     pub(crate) range: KeyRange,
-    /// The newest delete in the range.
+    /// The commit timestamp of the newest delete in the range.
     pub(crate) since: Timestamp,
 }
 
@@ -59,13 +63,13 @@ impl GapList {
         self.0.len()
     }
 
-    /// The memory of the list.
+    /// Returns the memory of the list, in bytes.
     pub(super) fn bytes(&self) -> usize {
         let keys = self.0.iter().flat_map(|gap| [&gap.range.start, &gap.range.end, &gap.anchor]);
         self.0.capacity() * size_of::<Gap>() + keys.map(|key| KEY_OVERHEAD_BYTES + key.len()).sum::<usize>()
     }
 
-    /// The place of the gap that has a row.
+    /// Returns the index of the gap that contains a row.
     pub(super) fn find(&self, row: &[u8]) -> Option<usize> {
         let place = self.0.partition_point(|gap| &gap.range.start[..] <= row).checked_sub(1)?;
         self.0[place].range.is_below_end(row).then_some(place)
@@ -79,7 +83,8 @@ impl GapList {
         }
     }
 
-    /// Whether a range adds to a chain.
+    /// Returns whether a range touches or overlaps a gap, and is not yet inside of one. Such a range makes a chain
+    /// longer.
     pub(super) fn grows_by(&self, range: &KeyRange) -> bool {
         let reaches = |low: &KeyRange, high: &KeyRange| low.end.is_empty() || low.end >= high.start;
         self.0.iter().any(|gap| reaches(&gap.range, range) && reaches(range, &gap.range)) && !self.has(range)
@@ -89,7 +94,7 @@ impl GapList {
         self.0.iter().any(|gap| gap.range.encloses(range))
     }
 
-    /// Adds a gap that is not empty. It takes the place of the parts that it overlaps.
+    /// Adds a gap, which must not be empty. The new gap replaces the parts of other gaps that it overlaps.
     pub(super) fn insert(&mut self, new: Gap) {
         assert!(!new.range.is_empty(), "the list holds no empty gap");
         if self.has(&new.range) {
@@ -107,7 +112,8 @@ impl GapList {
         self.0.insert(place, new);
     }
 
-    /// Makes the list one gap shorter if it is above its bound. True if a gap that scans would skip is lost.
+    /// Makes the list one gap shorter if it has more than `max_gaps`, by an eviction or by a join of two gaps. Returns
+    /// true if the evicted gap was large enough for scans to skip it.
     pub(super) fn shorten(&mut self, bounds: GapBounds) -> bool {
         if self.0.len() <= bounds.max_gaps {
             return false;
@@ -124,11 +130,11 @@ impl GapList {
         is_useful
     }
 
-    /// The first of the two touching gaps whose join costs readers least.
+    /// Returns the index of the first of the two touching gaps whose join costs readers least.
     ///
-    /// A reader between the two timestamps loses the rows of the older gap. Most readers are recent, so the distance of
-    /// the timestamps counts in relation to their age. The newest gaps of a queue then stay apart, and old ones become
-    /// one.
+    /// A joined gap has the later of the two timestamps. So a reader between the two timestamps can no longer skip the
+    /// rows of the older gap. Most readers use recent timestamps, so the cost divides the distance of the two
+    /// timestamps by their age. The newest gaps of a queue then stay apart, and old ones become one.
     fn cheapest_join(&self) -> Option<usize> {
         let newest = self.0.iter().map(|gap| gap.since).max()?;
         let cost = |pair: &[Gap]| {
@@ -152,7 +158,8 @@ impl GapList {
         gap.rows += next.rows;
     }
 
-    /// The chains that have no delete above a timestamp, and enough rows to be worth a new cursor.
+    /// Returns the chains that have no delete above `at`, and at least `min_rows` rows. A smaller chain is not worth
+    /// the new cursors that a skip needs.
     pub(super) fn chains(&self, at: Timestamp, min_rows: u64) -> Vec<Chain> {
         let is_old = |gap: &Gap| gap.since <= at;
         let chains = self.0.chunk_by(|gap, next| is_old(gap) && is_old(next) && gap.is_followed_by(next));

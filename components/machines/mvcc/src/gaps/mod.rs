@@ -1,8 +1,16 @@
-//! Gaps: a leader's cache of ranges without a live key. One scan has passed them, and later scans skip them (G2 to G4).
+//! A leader's cache of *gaps*: key ranges that hold only deleted keys, which transactional scans can skip (G2 to G4).
 //!
-//! A gap never changes an answer: it says only what the reader's snapshot says too. So the tenure knows its running
-//! writes, and while scans run it keeps a journal of the writes that have ended. Together they name each row in which
-//! two snapshots may differ. The [`tallies`] of counts rest on the same knowledge.
+//! A deleted key keeps its MVCC versions until GC removes them. For example, a queue has 100,000 consumed and deleted
+//! entries before its first live one. Without this cache, each poll of the queue would step over all of them. With it,
+//! the first scan records the range as a gap, and later scans seek past the gap.
+//!
+//! A *row* is one user key with its lock and all its versions. A row is *dead* if it has no lock, and no value in its
+//! newest version. The cache belongs to a *tenure*: one peer's leadership of one range in one raft term.
+//!
+//! A gap must never change the answer of a scan. So each write takes its rows out of all gaps before it begins. A write
+//! can also be applied after the snapshot of a running scan. Therefore the tenure lists its running writes, and while
+//! scans run it keeps a *journal* of the writes that have ended. Together, these two name each row in which two
+//! snapshots may differ. The cached counts in [`tallies`] use the same two lists.
 
 mod list;
 mod room;
@@ -26,32 +34,37 @@ use self::tallies::TallyList;
 pub(crate) use self::tallies::{RunningRangeDelete, Tally, TallyWatch};
 use crate::limits::MAX_KEY_BYTES;
 
-/// The most bytes of both borders of a gap or a tally. The borders of a scan may be longer than any key.
+/// The most bytes that the start and end keys of a gap or a cached count may have together. The bound is needed because
+/// a client may send scan bounds that are longer than any key.
 const MAX_BORDER_BYTES: usize = 3 * MAX_KEY_BYTES;
-/// A tenure's share of the store's memory grows in such steps, so most changes of gaps take no lock of the store.
+/// A tenure reserves its share of the store's memory budget in steps of this size. So most changes of gaps need not
+/// lock the budget, which all tenures share.
 const SHARE_STEP_BYTES: usize = 1024;
 
-/// The parts of a store that the gaps of all its tenures use.
+/// The memory budget and the metrics, which all tenures of a store share.
 #[derive(Clone, Copy)]
 pub(crate) struct SharedByGaps<'a> {
     pub(crate) room: &'a Mutex<GapRoom>,
     pub(crate) metrics: &'a TxnMetrics,
 }
 
-/// The bounds of a tenure's gaps and tallies (G4, G6). Only tests need other bounds than the default.
+/// The bounds of a tenure's gaps and cached counts (G4, G6). Only tests need other bounds than the default.
 #[derive(Clone, Copy, Debug)]
 pub struct GapBounds {
-    /// The fewest dead rows that scans skip. Each skip costs new cursors.
+    /// The fewest dead rows for which a scan skips a gap. A skip opens new cursors, so a smaller gap is cheaper to
+    /// read.
     pub min_rows: u64,
-    /// The most gaps.
+    /// The most gaps that one tenure keeps.
     pub max_gaps: usize,
-    /// The most bytes in the journal of writes. A scan that has outlasted the journal finds no further gap.
+    /// The most bytes in the journal of ended writes. If the journal drops rows that a scan needs, that scan records no
+    /// further gap.
     pub max_journal_bytes: usize,
-    /// The most bytes in the gaps and tallies of all tenures of the store.
+    /// The most bytes in the gaps and cached counts of all tenures of the store.
     pub max_store_bytes: usize,
-    /// The keys of a new tally; zero for no tallies.
+    /// The number of keys that a new cached count covers. Zero turns cached counts off.
     pub tally_keys: u64,
-    /// The most changed rows of a tally. Each one costs a count as much as 10 to 20 rows in a row.
+    /// The most changed rows of a cached count. To read one changed row costs as much as to scan 10 to 20 neighbouring
+    /// rows.
     pub max_changed_rows: usize,
 }
 
@@ -68,7 +81,7 @@ impl Default for GapBounds {
     }
 }
 
-/// The gaps and tallies of a tenure, with its running writes and scans.
+/// The gaps and cached counts of a tenure, with its running writes and scans.
 #[derive(Default)]
 pub(crate) struct Gaps {
     bounds: GapBounds,
@@ -77,20 +90,24 @@ pub(crate) struct Gaps {
 
 #[derive(Default)]
 struct State {
-    /// No gap has a row of a running write. Scans share the list, so a change may copy it.
+    /// The gaps. None of them contains a row of a running write. Running scans share the list, so it is copied on
+    /// write.
     list: Arc<GapList>,
-    /// Each row of a running write is a changed row of its tally. Counts share the list.
+    /// The cached counts. If one of them contains a row of a running write, it lists that row as changed. Running
+    /// counts share the list.
     tallies: Arc<TallyList>,
-    /// The largest timestamp of a count. A write that begins now commits above it (T9).
+    /// The largest read timestamp of any count so far. The count has raised max_ts, so a write that begins now commits
+    /// above this timestamp (T9).
     counted_at: Timestamp,
     range_deletes_begun: u64,
     range_deletes_ended: u64,
-    /// Covers the most bytes that both lists have had.
+    /// The tenure's reservation in the store's memory budget. It covers the largest size that the two lists have had.
     share: Option<Share>,
-    /// The rows of the running writes, each write with its floor (see [`Gaps::commit`]).
+    /// The running writes by their numbers. Each has its rows, and its *floor*: the least timestamp at which it may
+    /// commit a lock (see [`Gaps::commit`]).
     writes: BTreeMap<u64, (Vec<Bytes>, Timestamp)>,
     next_write: u64,
-    /// How many running scans began at each position of the journal.
+    /// For each position in the journal, the number of running scans that began there.
     scans: BTreeMap<u64, usize>,
     journal: Journal,
 }
@@ -99,7 +116,7 @@ struct State {
 #[derive(Default)]
 struct Journal {
     rows: VecDeque<(Bytes, Timestamp)>,
-    /// The position of the first row.
+    /// The position of the first row in `rows`. Positions count all rows that were ever pushed.
     start: u64,
     bytes: usize,
 }
@@ -114,7 +131,7 @@ impl Journal {
         self.rows.push_back((row, floor));
     }
 
-    /// Drops the rows before a position, and those above the bound.
+    /// Drops the rows before `position`, and then the oldest rows until the rest fits into `max_bytes`.
     fn trim(&mut self, position: u64, max_bytes: usize) {
         while self.start < position || self.bytes > max_bytes {
             let (row, _) = self.rows.pop_front().expect("a position and a byte belong to a row");
@@ -128,8 +145,8 @@ impl Journal {
 }
 
 impl State {
-    /// The rows of the writes that have run at any time since a position, with their floors; `None` if the journal has
-    /// dropped some.
+    /// Returns the rows of all writes that have run at any time since a position of the journal, each with the floor of
+    /// its write. Returns `None` if the journal has dropped some of these rows.
     fn written_since(&self, position: u64) -> Option<impl Iterator<Item = (&Bytes, Timestamp)>> {
         let ended = self.journal.rows.range(position.checked_sub(self.journal.start)? as usize..);
         let running = self.writes.values().flat_map(|(rows, floor)| rows.iter().map(|row| (row, *floor)));
@@ -137,7 +154,7 @@ impl State {
     }
 }
 
-/// Cuts the gap that has a row. Most rows lie in none, and then a shared list is not copied.
+/// Takes a row out of the gap that contains it. Most rows lie in no gap, and then a shared list is not copied.
 fn cut(list: &mut Arc<GapList>, row: &[u8]) {
     if list.find(row).is_some() && !planted!("gap-outlives-write") {
         Arc::make_mut(list).cut(row);
@@ -149,13 +166,14 @@ impl Gaps {
         Self { bounds, state: Mutex::default() }
     }
 
-    /// Takes rows out of all gaps, and keeps them out while the result lives. It must live until the write is applied
-    /// (G3). For tallies they are changed rows (G6).
+    /// Registers a write. Its rows leave all gaps, and stay out of them until the returned guard is dropped. The caller
+    /// must keep the guard until the write is applied (G3). Cached counts note the rows as changed (G6).
     pub(crate) fn write(self: &Arc<Self>, rows: Vec<Bytes>, store: SharedByGaps<'_>) -> RunningWrite {
         self.commit(rows, Timestamp::MAX, store)
     }
 
-    /// The same for a write that may commit locks, at `floor` or above. Other writes commit above max_ts (T9).
+    /// Like `write`, for a write that may commit existing locks at the timestamp `floor` or above. Other writes need no
+    /// floor, because they commit above max_ts, and so above each earlier count (T9).
     pub(crate) fn commit(
         self: &Arc<Self>,
         rows: Vec<Bytes>,
@@ -172,14 +190,14 @@ impl Gaps {
         state.next_write += 1;
         state.writes.insert(number, (rows, floor));
         if cuts || changes {
-            // A row may be longer than the border that it replaces.
+            // A cut can make the list larger: the row may be longer than the start or end key that it replaces.
             self.take_room(state, store);
         }
         RunningWrite { gaps: Arc::clone(self), number }
     }
 
-    /// Lets the share follow a list that has grown. In a full store the tenures with the oldest shares lose all their
-    /// gaps and tallies (G4).
+    /// Raises this tenure's share of the store's memory budget to the present size of its lists. If the budget is then
+    /// exceeded, the tenures whose shares grew longest ago lose all their gaps and cached counts (G4).
     fn take_room(self: &Arc<Self>, mut state: MutexGuard<'_, State>, store: SharedByGaps<'_>) {
         let bytes = (size_of::<Self>() + state.list.bytes() + state.tallies.bytes()).next_multiple_of(SHARE_STEP_BYTES);
         if state.share.is_some_and(|share| share.bytes >= bytes) {
@@ -188,7 +206,8 @@ impl Gaps {
         let mut room = store.room.lock();
         state.share = Some(room.replace(state.share, Arc::downgrade(self), bytes));
         let taken = room.trim(self.bounds.max_store_bytes);
-        // No thread waits for a tenure's lock while it holds the store's, or another tenure's.
+        // To avoid a deadlock, no thread waits for a tenure's lock while it holds the budget's lock, or that of another
+        // tenure.
         drop((room, state));
         for (number, owner) in taken {
             let Some(owner) = owner.upgrade() else { continue };
@@ -204,7 +223,8 @@ impl Gaps {
         }
     }
 
-    /// Begins to follow the writes for a scan. The scan's snapshot must come later (G3).
+    /// Registers a scan, so that the journal keeps the writes that end from now on. The scan must take its snapshot
+    /// after this call, or it could miss a write (G3).
     pub(crate) fn watch(self: &Arc<Self>) -> Watch {
         let mut state = self.state.lock();
         let position = state.journal.end();
@@ -213,21 +233,21 @@ impl Gaps {
         Watch { gaps: Arc::clone(self), position, has_gaps: known.is_some(), known, chains: Vec::new() }
     }
 
-    /// How many gaps, running requests and rows of the journal there are.
+    /// Returns the numbers of gaps, of running writes and scans, and of rows in the journal.
     #[cfg(test)]
     pub(crate) fn counts(&self) -> [usize; 3] {
         let state = self.state.lock();
         [state.list.len(), state.writes.len() + state.scans.len(), state.journal.rows.len()]
     }
 
-    /// The keys of each tally.
+    /// Returns the number of keys in each cached count.
     #[cfg(test)]
     pub(crate) fn tallies(&self) -> Vec<u64> {
         self.state.lock().tallies.starting_at(&[]).iter().map(|tally| tally.keys).collect()
     }
 }
 
-/// A write whose rows stay out of gaps.
+/// The guard of a running write. While it lives, no gap can contain the write's rows.
 pub(crate) struct RunningWrite {
     gaps: Arc<Gaps>,
     number: u64,
@@ -244,13 +264,14 @@ impl Drop for RunningWrite {
     }
 }
 
-/// The gaps as one scan sees them, on one snapshot.
+/// One scan's view of the gaps, valid for that scan's snapshot. This type is not related to the watches of change
+/// feeds.
 pub(crate) struct Watch {
     gaps: Arc<Gaps>,
-    /// The end of the journal before the snapshot.
+    /// The end of the journal when the scan was registered, which was before its snapshot.
     position: u64,
-    /// The gaps from before the snapshot, until they have become `chains`. A later gap may rest on deletions that the
-    /// snapshot lacks.
+    /// The gaps that were known before the snapshot. The first call of `skippable` turns them into `chains`. The scan
+    /// must not use a later gap, which may depend on a GC pass or a range delete that the snapshot lacks.
     known: Option<Arc<GapList>>,
     chains: Vec<Chain>,
     has_gaps: bool,
@@ -261,13 +282,14 @@ impl Watch {
         self.gaps.bounds.min_rows
     }
 
-    /// Whether the tenure has gaps, so that a few dead rows may be worth remembering.
+    /// Returns whether the tenure has gaps. Then even a few dead rows are worth reporting, because they may extend a
+    /// gap.
     pub(crate) fn has_gaps(&self) -> bool {
         self.has_gaps
     }
 
-    /// The sorted ranges in which the snapshot has no lock, no value, and no delete above `at`. Each call must have the
-    /// same `at`.
+    /// Returns the sorted ranges in which the snapshot has no lock, no value, and no delete above `at`. The result is
+    /// computed once, so each call must pass the same `at`.
     pub(crate) fn skippable(&mut self, at: Timestamp) -> &[Chain] {
         if let Some(mut list) = self.known.take() {
             let state = self.gaps.state.lock();
@@ -279,7 +301,8 @@ impl Watch {
         &self.chains
     }
 
-    /// Takes gaps of the snapshot. The tenure keeps those that have many rows, or that add to a chain.
+    /// Gives the tenure the gaps that the scan has found in its snapshot. The tenure keeps those that have many rows,
+    /// and those that extend a known gap.
     pub(crate) fn learn(&mut self, found: Vec<Gap>, store: SharedByGaps<'_>) {
         if found.is_empty() {
             return;

@@ -1,20 +1,26 @@
-//! The memory budget for the gaps and tallies (cached facts about ranges) of all leaders of a store (G4).
+//! One memory budget for the caches of all leaders of a store: their gaps (ranges of deleted keys that scans skip), and
+//! their cached counts (G4).
+//!
+//! Each *tenure* (one peer's leadership of one range in one term) reserves a *share* of the budget. When the budget is
+//! exceeded, the shares that grew longest ago are evicted.
 
 use std::collections::BTreeMap;
 use std::sync::Weak;
 
 use super::Gaps;
 
-/// The shares of the tenures that have gaps or tallies. The share of an ended tenure stays until it is the oldest one.
+/// The shares of the tenures that have gaps or cached counts. The share of an ended tenure stays until it is evicted as
+/// the oldest one.
 #[derive(Default)]
 pub(crate) struct GapRoom {
-    /// Each share by its number, with its bytes. A share that grows gets a new number.
+    /// The owner and the bytes of each share, by the share's number. A share that grows gets a new number, so the first
+    /// entry is the one to evict.
     shares: BTreeMap<u64, (Weak<Gaps>, usize)>,
     next_number: u64,
     bytes: usize,
 }
 
-/// A tenure's part of the room.
+/// A tenure's reservation in the budget.
 #[derive(Clone, Copy)]
 pub(super) struct Share {
     pub(super) number: u64,
@@ -32,7 +38,8 @@ impl GapRoom {
         Share { number, bytes }
     }
 
-    /// Takes the oldest shares away until the others fit. Returns their numbers and their owners.
+    /// Evicts the oldest shares until the others fit into `max_bytes`. Returns the numbers and owners of the evicted
+    /// shares. The caller must clear the caches of these owners.
     pub(super) fn trim(&mut self, max_bytes: usize) -> Vec<(u64, Weak<Gaps>)> {
         let mut taken = Vec::new();
         while self.bytes > max_bytes {

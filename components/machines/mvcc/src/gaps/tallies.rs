@@ -1,5 +1,13 @@
-//! Tallies: a leader's cache of how many keys a range has. One count has read the keys, and later counts read only the
-//! rows that were written since (G5, G6).
+//! Cached counts: a leader's cache of how many keys a range has. The first count of a range reads all keys. Later
+//! counts read only the rows that were written since (G5, G6).
+//!
+//! For example, a count at timestamp 10 finds 256 keys from `a` to `f`, and caches that. A client then deletes `c`, so
+//! `c` becomes a *changed row* of the cached count. A count at 20 reads only `c`, at 10 and at 20, and corrects the
+//! number to 255.
+//!
+//! A *row* is one user key with its lock and its MVCC versions. The cache belongs to a *tenure*: one peer's leadership
+//! of one range in one raft term. The *floor* of a write is the least timestamp at which it may commit an existing
+//! lock.
 
 use std::sync::Arc;
 
@@ -10,21 +18,23 @@ use types::{KeyRange, Timestamp, planted};
 use super::list::KEY_OVERHEAD_BYTES;
 use super::{GapBounds, Gaps, MAX_BORDER_BYTES, SharedByGaps, State, Watch};
 
-/// How many keys of a range have a value at a timestamp.
+/// A cached count: how many keys of a range have a value at the timestamp `at`.
 #[derive(Clone, Debug)]
 pub(crate) struct Tally {
-    /// Its borders lie between rows. The space between its rows belongs to it, so a new key is a change too.
+    /// The counted range. It never begins or ends among the versions of one row. The space between the rows belongs to
+    /// the range, so the insert of a new key is a change too.
     pub(crate) range: KeyRange,
     pub(crate) keys: u64,
     pub(crate) at: Timestamp,
-    /// The newest put or delete at or below `at`. Outside of the changed rows, each read from here on sees the same.
+    /// The commit timestamp of the newest put or delete at or below `at`. Apart from the changed rows, all reads at or
+    /// above this timestamp see the same keys.
     pub(crate) newest: Timestamp,
     /// The rows that may have a lock, or a version above `at`.
     pub(crate) changed: Vec<Bytes>,
 }
 
 impl Tally {
-    /// Notes a changed row. It is copied, because it may be a part of a large buffer.
+    /// Adds a row to the changed rows. The row is copied, because a slice would keep a large buffer alive.
     pub(crate) fn change(&mut self, row: &[u8]) {
         if !self.has_changed(row) {
             self.changed.push(Bytes::copy_from_slice(row));
@@ -41,7 +51,7 @@ impl Tally {
     }
 }
 
-/// Tallies in the order of their keys. No range is empty, and no two overlap.
+/// Cached counts in the order of their keys. No range is empty, and no two overlap.
 #[derive(Clone, Default)]
 pub(crate) struct TallyList {
     tallies: Vec<Arc<Tally>>,
@@ -61,12 +71,12 @@ impl TallyList {
         self.bytes
     }
 
-    /// The tallies that begin at or behind a key.
+    /// Returns the cached counts whose ranges begin at or after a key.
     pub(crate) fn starting_at(&self, start: &[u8]) -> &[Arc<Tally>] {
         &self.tallies[self.tallies.partition_point(|tally| &tally.range.start[..] < start)..]
     }
 
-    /// The places of the tallies that share a key with a range that is not empty.
+    /// Returns the indexes of the cached counts that share a key with `range`, which must not be empty.
     fn overlapped(&self, range: &KeyRange) -> std::ops::Range<usize> {
         let first = self.tallies.partition_point(|tally| !tally.range.is_below_end(&range.start));
         first..self.tallies.partition_point(|tally| range.is_below_end(&tally.range.start))
@@ -84,7 +94,8 @@ impl TallyList {
         self.bytes -= self.tallies.splice(places, new).map(|tally| tally.bytes()).sum::<usize>();
     }
 
-    /// Adds a tally in the place of those that it overlaps. A count of the past must not undo a count of the present.
+    /// Adds a cached count in the place of those that it overlaps, and returns true. Does nothing and returns false if
+    /// one of those has a later timestamp: a count at an old timestamp must not undo the work of a newer count.
     fn insert(&mut self, new: Arc<Tally>) -> bool {
         let places = self.overlapped(&new.range);
         let is_newest = self.tallies[places.clone()].iter().all(|old| old.at <= new.at);
@@ -94,18 +105,21 @@ impl TallyList {
         is_newest
     }
 
-    /// Notes the write of a row, and says whether a tally has changed. Only then is a shared list copied. `floor` is
-    /// the least timestamp at which the write may commit a lock, and `now` that of an earlier count.
+    /// Notes the write of a row, and returns whether a cached count has changed. Only then is a shared list copied.
+    /// `floor` is the least timestamp at which the write may commit a lock, and `now` is the read timestamp of an
+    /// earlier count.
     fn note(self: &mut Arc<Self>, row: &[u8], floor: Timestamp, now: Timestamp, bounds: GapBounds) -> bool {
         let place = self.tallies.partition_point(|tally| !tally.range.is_below_end(row));
         let Some(old) = self.tallies.get(place).filter(|tally| tally.range.contains(row)) else { return false };
-        // A correction reads the row at `at` again. T9 keeps commits above it, unless a client has invented a
-        // timestamp.
+        // A later count reads a changed row at `at` again, and must find what was counted. Commits lie above `at` (T9),
+        // unless a client has used a timestamp that the TSO never gave. So a write whose floor is not above `at`
+        // removes the cached count.
         if floor > old.at && old.has_changed(row) {
             return false;
         }
         let mut new = Tally::clone(old);
-        // Without a changed row a tally holds at each later timestamp. Its own may lie below the safe point by now.
+        // A cached count without changed rows is also right at each later timestamp. So move it forward: its own
+        // timestamp may lie below the GC safe point by now, where the changed row could not be read.
         if new.changed.is_empty() && floor > now {
             new.at = new.at.max(now);
         }
@@ -117,7 +131,7 @@ impl TallyList {
 }
 
 impl State {
-    /// Notes a write that begins. True if a tally has changed.
+    /// Notes the rows of a write that begins. Returns true if a cached count has changed.
     pub(super) fn change_tallies(
         &mut self,
         (rows, floor): (&[Bytes], Timestamp),
@@ -136,7 +150,8 @@ impl State {
 }
 
 impl Gaps {
-    /// Drops the tallies of a range. No count uses or leaves a tally until the result is dropped (G6).
+    /// Drops the cached counts that overlap the range of a range delete. Until the returned guard is dropped, no count
+    /// uses or adds a cached count (G6).
     pub(crate) fn delete_range(self: &Arc<Self>, range: &KeyRange, store: SharedByGaps<'_>) -> RunningRangeDelete {
         let mut state = self.state.lock();
         state.range_deletes_begun += 1;
@@ -148,8 +163,8 @@ impl Gaps {
         RunningRangeDelete(Arc::clone(self))
     }
 
-    /// Begins to follow the writes for a count; `None` if the tenure keeps no tallies. max_ts must have reached `at`,
-    /// and the count's snapshot must come later.
+    /// Registers a count at the timestamp `at`, so that it learns of all writes from now on. Returns `None` if cached
+    /// counts are turned off. The caller must have raised max_ts to `at`, and must take its snapshot after this call.
     pub(crate) fn watch_tallies(self: &Arc<Self>, at: Timestamp) -> Option<TallyWatch> {
         if self.bounds.tally_keys == 0 {
             return None;
@@ -162,7 +177,7 @@ impl Gaps {
     }
 }
 
-/// A range delete that may not be applied yet.
+/// The guard of a range delete that may not be applied yet.
 pub(crate) struct RunningRangeDelete(Arc<Gaps>);
 
 impl Drop for RunningRangeDelete {
@@ -171,14 +186,15 @@ impl Drop for RunningRangeDelete {
     }
 }
 
-/// The tallies as one count sees them, on one snapshot.
+/// One count's view of the cached counts, valid for that count's snapshot.
 pub(crate) struct TallyWatch {
     watch: Watch,
     /// How many range deletes had ended before the snapshot.
     range_deletes: u64,
-    /// The tallies from before the snapshot. A later one may rest on a GC pass that the snapshot lacks.
+    /// The cached counts that were known before the snapshot. A later one may depend on a GC pass that the snapshot
+    /// lacks.
     known: Arc<TallyList>,
-    /// Whether `known` has the writes up to the snapshot.
+    /// Whether the writes up to the snapshot are noted in `known` as changed rows.
     has_caught_up: bool,
 }
 
@@ -187,7 +203,7 @@ impl TallyWatch {
         self.watch.gaps.bounds
     }
 
-    /// The tallies that hold for the snapshot.
+    /// Returns the cached counts that are valid for the snapshot.
     pub(crate) fn known(&mut self) -> Arc<TallyList> {
         if !std::mem::replace(&mut self.has_caught_up, true) {
             let known = std::mem::take(&mut self.known);
@@ -198,7 +214,7 @@ impl TallyWatch {
         known
     }
 
-    /// Gives tallies of the snapshot to the tenure.
+    /// Adds the counts that were found in the snapshot to the tenure's cache.
     pub(crate) fn leave(&self, found: Vec<Arc<Tally>>, store: SharedByGaps<'_>) {
         if found.is_empty() {
             return;
@@ -211,7 +227,8 @@ impl TallyWatch {
         let mut list = TallyList::default();
         found.into_iter().filter(fits).for_each(|tally| _ = list.insert(tally));
         let gaps = &self.watch.gaps;
-        // One hold of the lock: each write is in the journal, or will find the new tallies.
+        // The lock is held from the catch-up to the insert. So each write is either noted by the catch-up, or begins
+        // later and finds the new cached counts.
         let mut state = gaps.state.lock();
         let list = Arc::new(list);
         let list = if planted!("tally-misses-running-write") { list } else { self.catch_up(list, &state) };
@@ -223,7 +240,8 @@ impl TallyWatch {
         gaps.take_room(state, store);
     }
 
-    /// Notes the writes that have run at any time since the count began. If their rows are unknown, no tally is left.
+    /// Notes in `list` the rows of all writes that have run at any time since this count began. Returns an empty list
+    /// if these rows are unknown: a range delete has run, or the journal of ended writes has overflowed.
     fn catch_up(&self, mut list: Arc<TallyList>, state: &State) -> Arc<TallyList> {
         let has_range_delete =
             state.range_deletes_begun != self.range_deletes && !planted!("tally-misses-range-delete");
@@ -233,7 +251,8 @@ impl TallyWatch {
         let Some(written) = state.written_since(self.watch.position) else {
             return Arc::default();
         };
-        // These writes may have committed below a later count, so no tally moves to that count's timestamp.
+        // These writes may have committed below the timestamp of a later count. So pass zero, which moves no cached
+        // count forward to that timestamp.
         written.for_each(|(row, floor)| _ = list.note(row, floor, Timestamp::ZERO, self.bounds()));
         list
     }

@@ -1,18 +1,20 @@
-//! The store's cover (its ranges under a valid leader lease), with a number for each of its states (W6).
+//! The store's *cover* (its ranges under a valid leader lease), with a number for each of its states (W6).
 //!
-//! Each key remembers the number at which it has last joined or left. So the changes since any earlier state need no
-//! log.
+//! A store's resolved ts holds only for its cover, so the reader of a watch must know the cover. The reader sends the
+//! number of the last state that it has seen, and gets only the changes since. Each key remembers the number at which
+//! it last joined or left the cover. So these changes can be computed for any earlier state, without a log.
 
 use layer::{Cover, CoverChanges};
 use types::KeyRange;
 
 use super::range_map::RangeMap;
 
-/// With more parts than this beyond twice the necessary ones, all keys get a new number, and each reader gets the whole
-/// cover again.
+/// Bounds the growth of the map of stamps. A *part* is a range of keys with the same stamp. When the map has this many
+/// parts more than twice `necessary_parts`, all keys get a new number, so that neighbouring parts merge. Each reader
+/// then gets the whole cover again.
 const MAX_NEEDLESS_PARTS: usize = 64 << 10;
 
-/// Whether a key is in the cover, and since which state.
+/// Whether a key is in the cover, and the number of the state at which it last joined or left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Stamp {
     pub(crate) is_covered: bool,
@@ -20,7 +22,7 @@ pub(crate) struct Stamp {
 }
 
 impl Stamp {
-    /// Whether the key has been in the cover without a break since the state with this number.
+    /// Returns whether the key has been in the cover without a break since the state with this number.
     pub(crate) fn lasts_since(self, number: u64) -> bool {
         self.is_covered && self.number <= number
     }
@@ -31,7 +33,7 @@ pub(crate) struct NumberedCover {
     /// The number of the present state. No state has the number zero.
     number: u64,
     stamps: RangeMap<Stamp>,
-    /// The parts after the last time that all keys got a new number.
+    /// The number of parts right after all keys last got a new number.
     necessary_parts: usize,
 }
 
@@ -44,7 +46,7 @@ impl NumberedCover {
         self.number
     }
 
-    /// Brings the cover up to this moment.
+    /// Applies the leader leases that have begun or ended since the last call. Any change makes a new state.
     pub(crate) fn advance(&mut self) {
         let CoverChanges { left, joined } = self.source.advance();
         if left.is_empty() && joined.is_empty() {
@@ -64,12 +66,13 @@ impl NumberedCover {
         self.stamps.get(row)
     }
 
-    /// The keys of a range whose stamps are wanted.
+    /// Returns the parts of a range whose stamps satisfy `is_wanted`.
     pub(crate) fn select(&self, range: &KeyRange, is_wanted: impl Fn(Stamp) -> bool) -> Vec<KeyRange> {
         self.stamps.select(range, is_wanted)
     }
 
-    /// The same among the keys that have joined or left after a state. For the present state this visits no part.
+    /// Like `select`, but only for the keys that have joined or left the cover after the state `number`. For the
+    /// present state, this returns at once.
     pub(crate) fn changed_after(
         &self,
         number: u64,

@@ -1,7 +1,12 @@
-//! The new versions and the locks of the watched ranges, and for which keys they are complete (W9, W10).
+//! The journal's index: a list of the new versions and a table of the locks in the watched ranges. It also records for
+//! which keys the two are complete (W9, W10).
+//!
+//! The *tap* is the observer of apply that reports each change. A *row* is one encoded user key. A *part* is a range of
+//! keys in the same state. Its *since* is the timestamp above which the list has all its versions. A part *begins* when
+//! it gets ready for watches: its locks are scanned, and it gets its first *since*.
 //!
 //! Invariants:
-//! - In a part with a *since*, the table has each lock that has passed the tap and can hold the resolved timestamp. The
+//! - For a part with a *since*, the table has each lock that has passed the tap and can hold back the resolved ts. The
 //!   list has each version above *since* that has passed the tap.
 //! - Other parts have no locks in the table, unless they are beginning.
 
@@ -21,31 +26,33 @@ use super::range_map::RangeMap;
 use crate::key::within;
 use crate::record::LockHead;
 
-/// A full list drops this share of its bound at once, so that the dropped versions share the looks for their regions.
+/// A full list drops 1/16 of its bound at once. Each drop must look up the regions of the dropped versions, and a batch
+/// shares these look-ups.
 const DROPPED_SHARE: usize = 16;
-/// But it drops at most so many bytes beyond its excess.
+/// The most bytes that one drop frees below the list's bound.
 const MAX_DROPPED_BYTES: usize = 128 << 10;
-/// With more parts, a dropped version raises *since* for all keys.
+/// The most parts. Beyond this number, a drop of versions raises *since* for all keys, so that the parts merge.
 const MAX_PARTS: usize = 16 << 10;
 
-/// What the journal knows of some keys. A range begins by passing the states in their order.
+/// What the journal knows about a range of keys. A range begins by passing through `Unknown`, `Scanning`, `Scanned` and
+/// `Since`, in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
     Unwatched,
-    /// The locks did not fit. The part begins anew after a pause.
+    /// The part's locks did not fit into the table, or could not be read. The part begins anew after a pause.
     Crowded,
-    /// The tap is on, and the part must begin.
+    /// The tap is on, and the part waits for the scan of its locks.
     Unknown,
-    /// A scan reads the locks. The table follows the tap meanwhile.
+    /// A scan reads the locks. Meanwhile the table also takes the changes from the tap.
     Scanning,
-    /// The table is complete, and the part waits for a new timestamp.
+    /// The table has all locks of the part, which now waits for a new timestamp from the TSO.
     Scanned,
-    /// The list is complete above this timestamp.
+    /// The table has all locks of the part, and the list has all its versions above this timestamp.
     Since(Timestamp),
 }
 
 impl Part {
-    /// Whether the locks are complete, and the versions above a timestamp.
+    /// Returns whether the journal has all locks of the part, and all its versions above `after`.
     pub(crate) fn reaches(self, after: Timestamp) -> bool {
         matches!(self, Self::Since(since) if since <= after)
     }
@@ -70,12 +77,14 @@ pub(crate) struct Index {
     parts: RangeMap<Part>,
     versions: BTreeSet<Listed>,
     version_bytes: usize,
-    /// No dropped version lies above it. A part that is beginning has no *since* that a drop could raise.
+    /// An upper bound for the commit timestamps of all dropped versions. A part that is beginning has no *since* that a
+    /// drop could raise, so its first *since* must be at least this timestamp.
     pub(super) dropped: Timestamp,
-    /// `None` for a row that was unlocked during the scan of its part. The scan may still find the older lock.
+    /// The locks by their rows. `None` stands for a row that was unlocked during the scan of its part. That entry keeps
+    /// the scan from adding the older lock, which its snapshot may still have.
     locks: BTreeMap<Bytes, Option<LockHead>>,
     lock_bytes: usize,
-    /// Whether a part may be `Unknown`.
+    /// Whether a part may be `Unknown`, so that the upkeep task must scan its locks.
     pub(super) needs_scan: bool,
 }
 
@@ -99,24 +108,25 @@ impl Index {
         self.parts.get(row)
     }
 
-    /// The keys of a range whose state is wanted.
+    /// Returns the parts of a range whose state satisfies `is_wanted`.
     pub(crate) fn select(&self, range: &KeyRange, is_wanted: impl Fn(Part) -> bool) -> Vec<KeyRange> {
         self.parts.select(range, is_wanted)
     }
 
-    /// The versions of all ranges behind a cursor, by commit timestamp and row. Without a row the cursor is behind its
-    /// timestamp.
+    /// Returns the versions of all ranges after the position `(after, after_row)`, sorted by commit timestamp and row.
+    /// Without a row, the result begins above the timestamp `after`.
     pub(crate) fn versions(&self, after: Timestamp, after_row: Option<Bytes>) -> impl Iterator<Item = &Listed> {
         let start = after_row.map_or_else(|| Included((after.next(), Bytes::new())), |row| Excluded((after, row)));
         self.versions.range((start, Unbounded))
     }
 
-    /// The locks of a range.
+    /// Returns the locks of a range, sorted by their rows.
     pub(crate) fn locks(&self, range: &KeyRange) -> impl Iterator<Item = (&Bytes, &LockHead)> {
         self.locks.range::<[u8], _>(bounds(range)).filter_map(|(row, head)| Some((row, head.as_ref()?)))
     }
 
-    /// Gives another state to those keys of a range whose state is wanted. Returns these keys.
+    /// Sets the state `to` for those keys of a range whose state satisfies `is_wanted`, and returns these keys. Their
+    /// locks leave the table, unless the new state is `Scanned` or `Since`.
     pub(super) fn shift(&mut self, range: &KeyRange, is_wanted: impl Fn(Part) -> bool, to: Part) -> Vec<KeyRange> {
         let shifted = self.parts.select(range, is_wanted);
         for part in &shifted {
@@ -131,7 +141,8 @@ impl Index {
         shifted
     }
 
-    /// Takes a change of a lock from the tap.
+    /// Applies a change of a lock that the tap has reported. `None` means that the row has no lock that can hold back
+    /// the resolved ts.
     pub(super) fn set_lock(&mut self, row: Bytes, head: Option<LockHead>) {
         match self.parts.get(&row) {
             Part::Unwatched | Part::Crowded | Part::Unknown => {}
@@ -140,8 +151,8 @@ impl Index {
         }
     }
 
-    /// Takes a lock from a scan. The tap wins: if its news are older than the scan's snapshot, it also brings the later
-    /// ones.
+    /// Adds a lock that the scan has found, unless the tap has reported the row. The tap wins, even if its report is
+    /// older than the scan's snapshot, because the tap will also report all later changes.
     pub(super) fn add_scanned_lock(&mut self, row: Bytes, head: LockHead) {
         if self.parts.get(&row) == Part::Scanning && !self.locks.contains_key(&row) {
             self.insert_lock(row, Some(head));
@@ -162,7 +173,7 @@ impl Index {
         self.lock_bytes -= self.locks.remove(row).map_or(0, |old| lock_entry_bytes(row, old.as_ref()));
     }
 
-    /// Takes a version from the tap.
+    /// Adds a version that the tap has reported.
     pub(super) fn add_version(&mut self, version: Listed) {
         let bytes = entry_bytes(&version.1);
         let is_new = self.versions.insert(version);
@@ -172,8 +183,9 @@ impl Index {
         }
     }
 
-    /// Takes all versions that a range has above `after` and up to `resolved`, sorted by their rows. A part that is
-    /// complete from `resolved` on then reaches back to `after`, if its versions find room (W22).
+    /// Adds the result of a scan of the disk: all versions of `range` above `after` and up to `resolved`, sorted by
+    /// their rows. A part that is complete above `resolved` then becomes complete above `after`, if its versions fit
+    /// into the list. So other watches need not repeat the scan (W22).
     pub(super) fn backfill(&mut self, range: &KeyRange, after: Timestamp, resolved: Timestamp, versions: &[Listed]) {
         for part in self.parts.select(range, |part| part.reaches(resolved) && !part.reaches(after)) {
             let versions = within(versions, &part, |(_, row)| row);
@@ -186,8 +198,8 @@ impl Index {
         self.report();
     }
 
-    /// Makes room in the list. *Since* rises only in the regions of the dropped versions, so cold regions keep theirs
-    /// (W10).
+    /// Drops the oldest versions to make room in the list. *Since* rises only in the regions of the dropped versions,
+    /// so a hot region does not force readers to scan the cold ones (W10).
     fn drop_oldest(&mut self) {
         self.metrics.journal_full[JournalPart::Versions].inc();
         let goal = self.bounds.journal_bytes - (self.bounds.journal_bytes / DROPPED_SHARE).min(MAX_DROPPED_BYTES);
@@ -232,7 +244,7 @@ impl Index {
     }
 }
 
-/// The bounds of a range that is not empty.
+/// Converts a range, which must not be empty, into bounds for `BTreeMap::range`.
 fn bounds(range: &KeyRange) -> (Bound<&[u8]>, Bound<&[u8]>) {
     (Included(&range.start), range.end_bound().map_or(Unbounded, Excluded))
 }

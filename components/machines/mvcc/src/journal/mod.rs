@@ -1,13 +1,22 @@
-//! The journal: a store's index, in memory, of the new versions and the locks in the watched ranges (W9, W10).
+//! The journal: a store's in-memory index of the new versions and the locks in the watched ranges (W9, W10).
 //!
-//! Apply fills a [queue](queue::Queue). Read workers move the queue into the [index](index::Index), and serve the
-//! requests of watches from there. `docs/internals/design/journal.md` has the rules.
+//! A watch (change feed) asks which keys have changed after some timestamp. On disk, versions are sorted by key. So
+//! without the journal, each poll would scan the whole watched range, in each of its regions. For example, a watch of a
+//! million keys has reached timestamp 100, and `k` is then committed at 105. The journal lists `(105, k)`, and the next
+//! poll reads only `k`. The journal's table of locks tells how far the resolved ts can advance.
+//!
+//! The *tap*, an observer of apply, fills a [queue](queue::Queue). Read workers move the queue into the
+//! [index](index::Index), and serve the requests of watches from there. A *row* is one encoded user key. A newly
+//! watched range must *begin*: its locks are scanned, and it gets a new timestamp, its *since*, above which the journal
+//! is complete. The *cover* is the set of ranges for which the store has a valid leader lease.
+//! `docs/internals/design/journal.md` has the rules.
 //!
 //! Invariants:
-//! - Without a subscription the store has no tap, no cover and no memory here.
+//! - Without a subscription, the store has no tap, tracks no cover, and keeps no memory here.
 //! - Only read workers take the journal's mutex, and they read no data under it. Apply takes only the mutex of the
 //!   queue.
-//! - One task tends the journal. So a part that is `Scanned` was scanned before that task has asked for its timestamp.
+//! - A single upkeep task lets ranges begin. So a part that is `Scanned` was scanned before that task asked the TSO for
+//!   the part's timestamp.
 //!
 //! Reading order: `bounds`, `range_map`, `queue`, `index`, `cover`, `subscriptions`, this file, `upkeep`.
 
@@ -39,15 +48,16 @@ use self::subscriptions::{MAX_SUBSCRIPTIONS, Subscriptions};
 pub use self::upkeep::Upkeep;
 use crate::key;
 
-/// A look for the versions of one range passes at most about so many versions of all ranges.
+/// About the most entries that one search for the versions of a range visits. The list is sorted by timestamp, so the
+/// search also passes the versions of all other ranges.
 pub(crate) const MAX_VISITED_VERSIONS: usize = 64 << 10;
 
-/// The time and the chance for a request to the journal, which has neither of its own.
+/// The time and a random number for a request to the journal, which has no clock and no random source of its own.
 #[derive(Clone, Copy, Debug)]
 pub struct Visit {
-    /// When the request has come.
+    /// When the request arrived.
     pub now: Instant,
-    /// A random number. It names the journal if this request is its first one.
+    /// A random number. If this request activates the journal, the number becomes the journal's id.
     pub seed: u64,
 }
 
@@ -65,30 +75,33 @@ struct Shared {
 struct State {
     bounds: JournalBounds,
     active: Option<Active>,
-    /// Wakes the task that tends the journal.
+    /// Dropping this sender wakes the upkeep task.
     keeper: Option<oneshot::Sender<()>>,
 }
 
-/// A journal with subscriptions.
+/// The state of a journal while it has subscriptions.
 pub(crate) struct Active {
-    /// Tells this journal's numbers from those of an earlier one, or of another process.
+    /// The random id of this journal. It tells the cover numbers of this journal from those of an earlier journal, or
+    /// of another process.
     pub(crate) life: u64,
     queue: Arc<Queue>,
     pub(crate) index: Index,
     pub(crate) cover: NumberedCover,
-    /// The store's safe points come from a question that has left after the cover had this number (W5).
+    /// A number of the cover. The store has fetched its GC safe points with a request that left after the cover had
+    /// this number. Polls answer only for keys that have been in the cover since then, because an earlier leader may
+    /// have run GC with a later safe point (W5).
     pub(crate) synced: u64,
     pub(crate) subscriptions: Subscriptions,
     pub(crate) recent: Arc<Mutex<Recent>>,
     metrics: Arc<TxnMetrics>,
 }
 
-/// How far a range has begun.
+/// The answer to a subscription: whether the journal can serve the range yet.
 pub enum Subscribed {
-    /// The journal is complete above each new timestamp. These stores have members of this store's regions in the
-    /// range.
+    /// The range has begun, so the journal is complete above each new timestamp. The list names the stores that have
+    /// members of this store's regions in the range.
     Ready(Vec<StoreId>),
-    /// Ask again when this has completed, with or without an error.
+    /// The range is still beginning. Subscribe again when the receiver completes, with or without an error.
     Beginning(oneshot::Receiver<()>),
 }
 
@@ -109,7 +122,7 @@ impl Journal {
         self.0.state.lock().bounds = bounds;
     }
 
-    /// Has a read worker do a job. The result is canceled if the store stops, or if the layer has no store.
+    /// Runs a job on a read worker. The returned receiver is canceled if the store stops, or if no store is attached.
     pub(crate) fn run<T: Send + 'static>(
         &self,
         is_long: bool,
@@ -124,7 +137,8 @@ impl Journal {
         receiver
     }
 
-    /// Subscribes a range that is not empty, and works on the journal. For read workers.
+    /// Subscribes a range, which must not be empty, and then runs `work` under the journal's mutex. Only read workers
+    /// may call this.
     pub(crate) fn visit<T>(
         &self,
         store: &Arc<dyn Local>,
@@ -139,7 +153,7 @@ impl Journal {
         })
     }
 
-    /// Subscribes a range, and says whether it has begun.
+    /// Subscribes a range, and answers whether the range has begun.
     pub(crate) fn subscribe(&self, range: KeyRange, visit: Visit) -> oneshot::Receiver<Subscribed> {
         self.run(false, move |journal, store| {
             let beginning = journal.visit(store, &range, visit, |active| {
@@ -162,9 +176,11 @@ impl Journal {
         })
     }
 
-    /// The parts of a range that may have a version above `after` and at or below `at`, in their order: single rows
-    /// where the journal reaches back so far. `None` if any row may, or if the answer needs a look at more than `most`
-    /// entries. For a reader at `at` in the range's tenure, after its snapshot (W11).
+    /// Returns the parts of a range that may have a version above `after` and at or below `at`, sorted by key. Where
+    /// the journal reaches back to `after`, the parts are single rows. Returns `None` if the journal excludes no row,
+    /// or if the search would visit more than `most` entries.
+    ///
+    /// The caller must be a reader at `at` on the range's leader, and must have taken its snapshot already (W11).
     pub(crate) fn candidates(
         &self,
         range: &KeyRange,
@@ -180,7 +196,8 @@ impl Journal {
             }
             let versions =
                 index.versions(after, None).take_while(|(commit_ts, _)| *commit_ts <= at).map(|(_, row)| row);
-            // A commit may be in the snapshot, and not have passed the tap. Then its lock is still in the table.
+            // A commit may be in the snapshot before it has passed the tap. Its lock is then still in the table, so the
+            // locked rows are candidates too.
             let locked = index.locks(range).map(|(row, _)| row).filter(|_| !planted!("changes-skips-locked-rows"));
             let visited: Vec<&Bytes> = versions.chain(locked).take(most + 1).collect();
             if visited.len() > most {
@@ -256,7 +273,7 @@ impl Active {
                 }
             }
         }
-        // After the items: some of them may be older than the loss.
+        // Reset the lost ranges only after the items are added, because some items may be older than the loss.
         for range in &lost {
             self.index.shift(range, |part| part != Part::Unwatched, Part::Unknown);
         }
@@ -273,7 +290,8 @@ impl Active {
         if !is_new {
             return;
         }
-        // The tap is on before the scan of the locks begins (W9).
+        // Turn the tap on before the scan of the locks begins. Then each lock is in the scan's snapshot, or passes the
+        // tap (W9).
         self.queue.watch(range, true);
         self.index.shift(range, |part| part == Part::Unwatched, Part::Unknown);
         let is_full = self.subscriptions.len() > MAX_SUBSCRIPTIONS;

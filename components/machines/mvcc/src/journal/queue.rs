@@ -1,5 +1,9 @@
-//! The queue between apply and the journal (W9, W10). Apply never waits for the journal: a change that finds no room
-//! makes its region *lost*, and that region begins anew.
+//! The queue between apply and the journal, which is a store's in-memory index of new versions and locks for watches
+//! (W9, W10).
+//!
+//! The queue is a *tap*: apply shows it each batch after the write to the engine. The queue copies the changes of
+//! watched *rows* (encoded user keys). Apply never waits for the journal. If a change does not fit into the queue, its
+//! region counts as *lost*, and the journal scans the locks of that region again.
 
 use std::sync::Arc;
 
@@ -19,12 +23,14 @@ use crate::feed_reads::holds_at;
 use crate::key;
 use crate::record::{Lock, LockHead, Record};
 
-/// With more borders of lost ranges, all keys count as lost.
+/// The most range borders in the map of lost keys. Beyond this number, all keys count as lost, which bounds the map's
+/// memory.
 const MAX_LOST_BORDERS: usize = 8192;
 
-/// A change in a watched range. Rows are copies, so an item keeps no entry of the log in memory.
+/// A change in a watched range. The row is a copy, so an item keeps no raft log entry in memory.
 pub(super) enum Item {
-    /// A row has a new lock. `None` if it has no lock that can hold the resolved timestamp (W4).
+    /// The lock of a row has changed. `None` means that the row now has no lock that can hold back the resolved ts
+    /// (W4).
     Lock(Bytes, Option<LockHead>),
     /// A row has a new put or delete.
     Version(Bytes, Timestamp),
@@ -39,23 +45,23 @@ impl Item {
     }
 }
 
-/// What has come since the last take.
+/// The changes that have arrived since the last call of `Queue::take`.
 #[derive(Default)]
 pub(super) struct Taken {
     pub(super) items: Vec<Item>,
     /// The keys that have changed in ways that the items do not show.
     pub(super) lost: RangeMap<bool>,
     bytes: usize,
-    /// Whether the owner was told that the queue is not empty.
+    /// Whether `announce` was called for these changes already.
     is_announced: bool,
 }
 
-/// The tap of one journal.
+/// The tap of one journal, with the changes that wait for a read worker.
 pub(super) struct Queue {
     store: Arc<dyn Local>,
     metrics: Arc<TxnMetrics>,
     max_bytes: usize,
-    /// Has a worker take the queue.
+    /// Schedules a read worker to move the queue into the journal.
     announce: Box<dyn Fn() + Send + Sync>,
     inner: Mutex<Inner>,
 }
@@ -91,7 +97,8 @@ impl Queue {
         taken
     }
 
-    /// Runs `add`, which says whether it has added anything.
+    /// Runs `add` under the queue's lock. `add` returns whether it has added anything. The first addition after a take
+    /// schedules a read worker.
     fn fill(&self, add: impl FnOnce(&mut Inner) -> bool) {
         let mut inner = self.inner.lock();
         let has_added = add(&mut inner);
@@ -103,7 +110,7 @@ impl Queue {
         }
     }
 
-    /// Returns whether the change concerns a watched range.
+    /// Queues one change of the engine, or notes its keys as lost. Returns whether the change concerns a watched range.
     fn add(&self, inner: &mut Inner, change: &StateOp) -> bool {
         use ColumnFamily::{Lock as Locks, Write};
         let (stored, item) = match change {
@@ -128,7 +135,8 @@ impl Queue {
             }
             Ok(Some(Item::Lock(..))) if planted!("queue-drops-lock") => {}
             _ if waiting.lost.get(stored) => {}
-            // Also for a record that does not decode: the read from the disk reports it.
+            // The queue is full, or the record does not decode. In the second case, the reader meets the error when it
+            // reads the lost region from the disk.
             _ => {
                 self.metrics.journal_full[JournalPart::Queue].inc();
                 inner.lose(&region_of(&*self.store, stored));
@@ -139,7 +147,7 @@ impl Queue {
 }
 
 impl Inner {
-    /// Returns whether the range has a watched key.
+    /// Notes the watched keys of a range as lost. Returns whether the range has a watched key.
     fn lose(&mut self, range: &KeyRange) -> bool {
         let lost = &mut self.waiting.lost;
         let watched = self.watched.select(range, |is_watched| is_watched);
@@ -170,7 +178,8 @@ impl Tap for Queue {
     }
 }
 
-/// The range of the region with a stored key. A peer that the store does not show yet has only the key's row.
+/// Returns the range of the region that contains a stored key. If the store does not list that region yet, returns the
+/// range of only the key's row.
 pub(super) fn region_of(store: &dyn Local, stored: &[u8]) -> KeyRange {
     store.region_at(stored).unwrap_or_else(|| {
         let row = key::row(stored).unwrap_or(stored);
@@ -181,7 +190,8 @@ pub(super) fn region_of(store: &dyn Local, stored: &[u8]) -> KeyRange {
     })
 }
 
-/// The head of a stored lock, if the lock can hold the resolved timestamp (W4).
+/// Decodes the head of a stored lock. Returns `None` if the lock cannot hold back the resolved ts, as a pessimistic
+/// lock cannot (W4).
 pub(super) fn holding_head(lock: &[u8]) -> Result<Option<LockHead>, DecodeError> {
     let head = Lock::head(lock)?;
     Ok(holds_at(&head.to_lock(), &[]).map(|_| head))

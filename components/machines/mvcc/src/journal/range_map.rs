@@ -1,4 +1,4 @@
-//! A value for each key, kept by ranges.
+//! A map that has a value for every possible key, and stores one entry for each range of keys with the same value.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
@@ -6,8 +6,8 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use bytes::Bytes;
 use types::KeyRange;
 
-/// Each entry has the first key of a *part*, which ends at the next entry. The empty key has an entry, and neighbours
-/// differ.
+/// Each entry has the first key of a *part*, which is a range that ends at the next entry. The empty key always has an
+/// entry, and neighbouring parts have different values.
 #[derive(Clone, Debug)]
 pub(super) struct RangeMap<T>(BTreeMap<Bytes, T>);
 
@@ -18,12 +18,12 @@ impl<T: Copy + Default + PartialEq> Default for RangeMap<T> {
 }
 
 impl<T: Copy + PartialEq> RangeMap<T> {
-    /// The same value for all keys.
+    /// Creates a map in which all keys have the same value.
     pub(super) fn new(value: T) -> Self {
         Self(BTreeMap::from([(Bytes::new(), value)]))
     }
 
-    /// The number of parts.
+    /// Returns the number of parts.
     pub(super) fn len(&self) -> usize {
         self.0.len()
     }
@@ -32,7 +32,7 @@ impl<T: Copy + PartialEq> RangeMap<T> {
         *self.0.range::<[u8], _>((Unbounded, Included(key))).next_back().expect("the empty key has an entry").1
     }
 
-    /// The keys of a range whose values are wanted, as sorted ranges that do not touch.
+    /// Returns the keys of a range whose values satisfy `is_wanted`, as sorted ranges that do not touch.
     pub(super) fn select(&self, range: &KeyRange, is_wanted: impl Fn(T) -> bool) -> Vec<KeyRange> {
         let mut found = Vec::new();
         if range.is_empty() {
@@ -55,7 +55,7 @@ impl<T: Copy + PartialEq> RangeMap<T> {
         self.update(range, |_| value);
     }
 
-    /// Changes the values of a range.
+    /// Applies `change` to the values of all keys in a range.
     pub(super) fn update(&mut self, range: &KeyRange, change: impl Fn(T) -> T) {
         if range.is_empty() {
             return;

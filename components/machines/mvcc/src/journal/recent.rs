@@ -1,4 +1,5 @@
-//! The changes that polls have read last. Several readers of a range then share the reads of the engine (W10).
+//! A cache of the changes, with their values, that the polls of watches have read last. Several watches of one range
+//! then share the reads of the engine (W10).
 
 use std::collections::BTreeMap;
 
@@ -9,10 +10,11 @@ use crate::feed_reads::change_bytes;
 
 const MAX_BYTES: usize = 4 << 20;
 
-/// A resolved version never changes, and nor does the version before it. So no entry goes stale.
+/// The cached changes. Each is at or below a resolved ts, so neither it nor the version before it can change, and no
+/// entry goes stale.
 #[derive(Default)]
 pub(crate) struct Recent {
-    /// Also by whether the previous value was read.
+    /// The key is the commit timestamp and the row, and whether the change includes the previous value.
     changes: BTreeMap<(Listed, bool), Change>,
     bytes: usize,
 }

@@ -1,4 +1,11 @@
-//! The watched ranges, the requests that wait for their changes, and the alarm for late versions (W8 to W10).
+//! The watched ranges of a store, the requests that wait for their changes, and the alarm for late versions (W8 to
+//! W10).
+//!
+//! A version is *late* if it is applied at or below a resolved ts that the store has already told a reader. Only a
+//! faulty client can cause that. The watch has then missed a change, and must end.
+//!
+//! A *row* is one encoded user key. The *cover* is the set of ranges under a valid leader lease, and each of its states
+//! has a number. A range's *since* is the timestamp above which the journal lists all its versions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,18 +20,19 @@ use super::index::Listed;
 use crate::key::within;
 use crate::pending::add_waiter;
 
-/// With more subscriptions the one ends that was not used for the longest time.
+/// The most subscriptions of a store. Beyond this number, the least recently used one ends.
 pub(super) const MAX_SUBSCRIPTIONS: usize = 4096;
 
 /// One watched range. All readers of the same range share it.
 pub(crate) struct Subscription {
     range: KeyRange,
     used: Instant,
-    /// No version in the journal, and no *since* of a begin, lies above this timestamp in the range.
+    /// An upper bound for the commit timestamps of the range's listed versions, and for the *since* with which its
+    /// parts have begun. A reader that has reached this timestamp has nothing new to read.
     pub(crate) newest: Timestamp,
-    /// The largest resolved timestamp of an answer, and the number of the cover for which it holds.
+    /// The largest resolved ts that an answer has told a reader, and the number of the cover for which it holds.
     promise: (Timestamp, u64),
-    /// The last version that has broken a promise, with the count of alarms that it has raised.
+    /// The last late version of the range, with the value that the store's counter `alarms` had after it.
     pub(crate) late: Option<(u64, Listed)>,
     /// The mean size of the changes in the last full answer; zero before the first one.
     pub(crate) change_bytes: Arc<AtomicUsize>,
@@ -33,7 +41,7 @@ pub(crate) struct Subscription {
 }
 
 impl Subscription {
-    /// Gets [`newest`](Self::newest) when that lies above a timestamp.
+    /// Returns a receiver that gets [`newest`](Self::newest) as soon as that timestamp lies above `after`.
     pub(super) fn news(&mut self, after: Timestamp) -> oneshot::Receiver<Timestamp> {
         let (sender, receiver) = oneshot::channel();
         self.awaits_news.retain(|(_, waiter)| !waiter.is_canceled());
@@ -42,12 +50,14 @@ impl Subscription {
         receiver
     }
 
-    /// Completes, with an error, when a lock of the range changes, or a part of the range ends or begins.
+    /// Returns a receiver that completes when a lock of the range changes, or when the journal loses or regains a part
+    /// of the range. The receiver completes with an error, because its sender is dropped.
     pub(crate) fn change(&mut self) -> oneshot::Receiver<()> {
         add_waiter(&mut self.awaits_change)
     }
 
-    /// Notes that an answer has resolved the keys that are in the cover since a state.
+    /// Notes that an answer has promised `resolved` for the keys that have been in the cover since the state
+    /// `cover_number`.
     pub(crate) fn promise(&mut self, resolved: Timestamp, cover_number: u64) {
         self.promise = self.promise.max((resolved, cover_number));
     }
@@ -63,9 +73,9 @@ impl Subscription {
 #[derive(Default)]
 pub(crate) struct Subscriptions {
     all: BTreeMap<(Bytes, Bytes), Subscription>,
-    /// The largest `newest` so far. A new subscription begins with it.
+    /// The largest `newest` of any subscription so far. A new subscription begins with this value.
     newest: Timestamp,
-    /// How many late versions have come.
+    /// The number of alarms for late versions so far.
     pub(crate) alarms: u64,
 }
 
@@ -95,15 +105,16 @@ impl Subscriptions {
         self.all.len() > before
     }
 
-    /// Ends the subscription that was not used for the longest time, but not that of `kept`. Returns the keys that are
-    /// free now.
+    /// Ends the least recently used subscription, but never that of `kept`. Returns the keys that no subscription
+    /// watches any more.
     pub(super) fn end_oldest(&mut self, kept: &KeyRange) -> KeySet {
         let oldest = self.all.values().filter(|own| own.range != *kept).min_by_key(|own| own.used);
         let range = oldest.map(|own| own.range.clone());
         self.end(|own| Some(&own.range) == range.as_ref())
     }
 
-    /// The same for all subscriptions whose last use is too old.
+    /// Ends all subscriptions whose last use satisfies `is_old`. Returns the keys that no subscription watches any
+    /// more.
     pub(super) fn end_unused(&mut self, is_old: impl Fn(Instant) -> bool) -> KeySet {
         self.end(|own| is_old(own.used))
     }
@@ -117,8 +128,8 @@ impl Subscriptions {
         free
     }
 
-    /// Takes new versions, and the rows whose locks have changed. Both are sorted by their rows. Returns the number of
-    /// late versions.
+    /// Tells the subscriptions of new versions and of the rows whose locks have changed, and wakes their waiting
+    /// requests. Both lists must be sorted by row. Returns the number of new alarms for late versions.
     pub(super) fn hear(&mut self, versions: &[Listed], locked: &[Bytes], cover: &NumberedCover) -> u64 {
         let before = self.alarms;
         for own in self.all.values_mut() {
@@ -139,8 +150,8 @@ impl Subscriptions {
         self.alarms - before
     }
 
-    /// Some parts have got another state. With a *since*, they may have versions up to it that the journal does not
-    /// list.
+    /// Wakes the requests that wait on `parts`, whose state in the journal has changed. If the parts have got a
+    /// *since*, they may have versions up to it that the journal does not list, so `newest` rises to it.
     pub(super) fn hear_of_parts(&mut self, parts: &[KeyRange], since: Timestamp) {
         if parts.is_empty() {
             return;

@@ -1,5 +1,9 @@
-//! The steps of the one task that tends the journal: ranges begin (W9), and unused subscriptions and old versions end
-//! (W10).
+//! The steps of the single background task that maintains the journal (a store's in-memory index of new versions and
+//! locks for watches).
+//!
+//! The task lets newly watched ranges *begin*: it scans their locks, and then gives them a new timestamp from the TSO.
+//! That timestamp is their *since*, above which the journal lists all their versions (W9). The task also ends unused
+//! subscriptions, and drops old versions (W10).
 
 use std::time::Duration;
 
@@ -16,23 +20,23 @@ use super::index::Part;
 use super::queue::holding_head;
 use crate::record::LockHead;
 
-/// One job reads at most so many ranges.
+/// The most ranges that one job scans, so that the job does not hold a read worker for long.
 const MAX_SCANNED_RANGES: usize = 256;
-/// And at most about so many bytes of locks.
+/// About the most bytes of locks that one job reads, for the same reason.
 const MAX_SCANNED_BYTES: usize = 1 << 20;
 
-/// What the task that tends the journal does next.
+/// What the journal's upkeep task does next.
 pub enum Upkeep {
-    /// Some ranges need a timestamp, from a question that leaves now.
+    /// Some ranges are scanned. The task must get a timestamp for them, with a TSO request that it sends from now on.
     Begin,
-    /// Look again when this completes, or after about a second.
+    /// No range waits for a timestamp. The task scans again when the receiver completes, or after about a second.
     Rest(oneshot::Receiver<()>),
-    /// The journal has no subscription. Look again when this completes.
+    /// The journal has no subscription. The task scans again when the receiver completes.
     Sleep(oneshot::Receiver<()>),
 }
 
 impl Journal {
-    /// Reads the locks of some ranges that must begin.
+    /// Reads the locks of some ranges that must begin, and answers what the task does next.
     pub(crate) fn scan(&self) -> oneshot::Receiver<Upkeep> {
         self.run(true, |journal, store| {
             let mut room = MAX_SCANNED_BYTES;
@@ -54,12 +58,14 @@ impl Journal {
     }
 
     fn scan_range(&self, store: &dyn Local, range: &KeyRange, room: &mut usize) {
-        // The range is `Scanning` before the snapshot: a change that the snapshot lacks then goes into the table.
+        // The range became `Scanning` before this snapshot. So a change that the snapshot lacks reaches the table of
+        // locks from apply.
         let scanned = store.snapshot().and_then(|data| read_locks(&*data, range, room).ok());
         self.with_active(|active| {
             let index = &mut active.index;
             let is_scanning = |part| part == Part::Scanning;
-            // Reads from the disk report the error meanwhile.
+            // After a failed scan, the range tries again later. Meanwhile watches read it from the disk, and those
+            // reads report the error.
             let Some(Scanned { locks, rest }) = scanned else {
                 return drop(index.shift(range, is_scanning, Part::Crowded));
             };
@@ -77,7 +83,7 @@ impl Journal {
     pub(crate) fn begin(&self, since: Timestamp) -> oneshot::Receiver<()> {
         self.run(false, move |journal, _| {
             journal.with_active(|active| {
-                // A newer version may have come and gone while the timestamp was on its way.
+                // While the TSO request was under way, the journal may have added and dropped a newer version.
                 let since = since.max(active.index.dropped);
                 let begun = active.index.shift(&KeyRange::all(), |part| part == Part::Scanned, Part::Since(since));
                 active.subscriptions.hear_of_parts(&begun, since);
@@ -85,8 +91,8 @@ impl Journal {
         })
     }
 
-    /// Ends the subscriptions that were not used for a life time, and drops the versions that no watch can ask for.
-    /// Ranges whose locks did not fit try again.
+    /// Ends the subscriptions that were not used for `life_time`, and drops the versions at or below `safe_point`,
+    /// which no watch can ask for. Ranges whose locks did not fit into the table try to begin again.
     pub(crate) fn expire(&self, now: Instant, life_time: Duration, safe_point: Timestamp) -> oneshot::Receiver<()> {
         self.run(true, move |journal, _| {
             journal.with_state(|state| {
@@ -96,7 +102,8 @@ impl Journal {
                 active.index.forget_up_to(safe_point);
                 active.index.shift(&KeyRange::all(), |part| part == Part::Crowded, Part::Unknown);
                 active.index.report();
-                // The store keeps notices until the cover takes them.
+                // The store queues a notice for each change of a leader lease. Take them now, so that they do not pile
+                // up while no watch polls.
                 active.cover.advance();
                 if active.subscriptions.len() == 0 {
                     state.active = None;
@@ -110,9 +117,9 @@ impl Journal {
 }
 
 impl super::Active {
-    /// Marks the next ranges as `Scanning`.
+    /// Sets the next ranges that wait for a scan to `Scanning`, and returns them.
     fn choose_ranges(&mut self) -> Vec<KeyRange> {
-        // First: the queue's older changes of these ranges must not follow the scan into the table.
+        // Empty the queue first. Otherwise its older changes of these ranges would overwrite the result of the scan.
         self.drain();
         let mut ranges = self.index.select(&KeyRange::all(), |part| part == Part::Unknown);
         self.index.needs_scan = ranges.len() > MAX_SCANNED_RANGES;
@@ -126,7 +133,7 @@ impl super::Active {
 
 struct Scanned {
     locks: Vec<(Bytes, LockHead)>,
-    /// The end of the range that has found no room.
+    /// The rest of the range, if the job has reached its bound of bytes before the range's end.
     rest: Option<KeyRange>,
 }
 

@@ -1,5 +1,9 @@
-//! The floor, the pending set, the journal and `Poll` (W2 to W11), at a store whose tap, cover and workers the test
-//! moves.
+//! Tests the store's side of watches: the resolved ts, the journal of new versions and locks, and `Poll` (W2 to W11).
+//!
+//! The *floor* is the largest closed timestamp of the store, and the *pending set* has the prewrites whose commit
+//! timestamp is computed but not applied. The tests drive three things by hand: the *tap* (the observer of apply), the
+//! *cover* (the ranges under a valid leader lease), and the read workers. A watched range has *begun* when the journal
+//! is complete for it above some timestamp, its *since*.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Weak;
@@ -25,11 +29,11 @@ const VISIT: Visit = Visit { now: Instant::ORIGIN, seed: 7 };
 struct Store {
     state: Arc<dyn StateEngine>,
     tap: Mutex<Option<Weak<dyn Tap>>>,
-    /// The data as far as the tap has heard of them.
+    /// The data as of the last change that has passed the tap.
     tapped: Mutex<Content>,
     cover: Arc<Mutex<CoverChanges>>,
     jobs: Mutex<VecDeque<Job>>,
-    /// Runs right after the next snapshot.
+    /// A job that runs right after the next snapshot is taken.
     after_snapshot: Mutex<Option<Job>>,
 }
 
@@ -75,7 +79,7 @@ impl Store {
         self.tap.lock().as_ref()?.upgrade()
     }
 
-    /// The changes since the last call.
+    /// Returns the changes of the data since the last call.
     fn untapped(&self) -> Vec<StateOp> {
         let mut content = Content::new();
         for family in [ColumnFamily::Lock, ColumnFamily::Write] {
@@ -101,7 +105,7 @@ impl Store {
         self.listener().inspect(|tap| tap.written(&changes));
     }
 
-    /// The result of a job, which overtakes all that wait.
+    /// Runs the waiting jobs, the newest first, until `result` is ready, and returns that result.
     fn first<T>(&self, mut result: oneshot::Receiver<T>) -> T {
         loop {
             let job = self.jobs.lock().pop_back().unwrap();
@@ -137,7 +141,7 @@ struct Watched {
 }
 
 impl Watched {
-    /// The store leads all keys, and has no subscription.
+    /// Returns a store that leads all keys, and has no subscription.
     fn idle(bounds: JournalBounds) -> Self {
         let region = Region::new();
         let mvcc = region.sandbox.layer().clone();
@@ -154,7 +158,7 @@ impl Watched {
         Self { region, mvcc, store, token: Bytes::new() }
     }
 
-    /// The journal has all keys, since 10.
+    /// Returns a store whose journal is complete for all keys above the timestamp 10.
     fn with_bounds(bounds: JournalBounds) -> Self {
         let watched = Self::idle(bounds);
         assert!(!watched.subscribe(all_rows()));
@@ -166,7 +170,7 @@ impl Watched {
         Self::with_bounds(JournalBounds::default())
     }
 
-    /// Returns whether the rows have begun.
+    /// Subscribes the rows, and returns whether they have begun.
     fn subscribe(&self, rows: KeyRange) -> bool {
         matches!(self.store.first(self.mvcc.subscribe(rows, VISIT)), Subscribed::Ready(_))
     }
@@ -187,7 +191,7 @@ impl Watched {
         self.store.pass_tap();
     }
 
-    /// One transaction of numbered keys.
+    /// Commits one transaction that writes numbered keys.
     fn write_many(&mut self, prefix: &str, numbers: std::ops::Range<usize>, start_ts: u64, commit_ts: u64) {
         let names = Vec::from_iter(numbers.map(|number| format!("{prefix}{number}")));
         let keys = Vec::from_iter(names.iter().map(String::as_str));
@@ -223,9 +227,9 @@ impl Watched {
         self.ask(PollRequest { after_ts, ..PollRequest::default() }, closed)
     }
 
-    /// Evaluates a one-phase commit. The result writes its batch, lets it pass the tap, and settles it.
+    /// Evaluates a one-phase commit. The returned closure writes the batch, lets it pass the tap, and ends the request.
     fn evaluate(&mut self, key: &str, start_ts: u64) -> impl FnOnce() + use<> {
-        // The tenure's first request syncs, and loads the index of locks.
+        // The leader's first request fetches a timestamp and the safe points, and loads the index of locks.
         self.region.get(key, 1);
         let request = Request::from(one_phase(prewrite(vec![put(key, "1")], start_ts)));
         let mut progress = CommandProgress::default();
@@ -251,7 +255,7 @@ impl Watched {
     }
 }
 
-/// The keys and commit timestamps of an answer, as in `a20 b30`.
+/// Formats the keys and commit timestamps of an answer, as in `a20 b30`.
 fn shown(changes: &[proto::txn::Change]) -> String {
     changes
         .iter()
@@ -260,7 +264,7 @@ fn shown(changes: &[proto::txn::Change]) -> String {
         .join(" ")
 }
 
-/// Ranges as in `a-m x-`.
+/// Formats ranges, as in `a-m x-`.
 fn listed(ranges: &[kvrpcpb::KeyRange]) -> String {
     ranges
         .iter()
@@ -277,7 +281,7 @@ fn computed_timestamps_lie_above_the_floor_and_two_phases_keep_a_zero() {
     assert_eq!(watched.region.call(asynchronous(prewrite(vec![put("b", "1")], 21))).min_commit_ts, 101);
     let late = PrewriteRequest { max_commit_ts: 100, ..one_phase(prewrite(vec![put("c", "1")], 22)) };
     assert_eq!(watched.region.call(late).one_pc_commit_ts, 0, "it falls back");
-    // A read ahead of the oracle must not move a lock for two phases.
+    // A read with a timestamp ahead of the TSO must not raise the `min_commit_ts` of a two-phase commit's lock.
     watched.region.get("z", 500);
     watched.lock("d", 23, 24);
     let locks = watched.poll(10, 200).locks;
@@ -592,7 +596,8 @@ fn the_refusal_of_an_older_store_is_recognised() {
     assert_eq!([is_unknown(&[250]), is_unknown(&[0xFF, 22])], [true, false]);
 }
 
-/// Prewrites, commits, the tap, the workers, begins and polls take turns at random, with little memory.
+/// Prewrites, commits, the tap, the workers, the upkeep and polls take turns at random, in a journal with little
+/// memory.
 #[test]
 fn an_answer_has_exactly_the_versions_of_its_keys() {
     let mut answered = 0;
@@ -677,7 +682,7 @@ fn a_push_holds_only_for_the_locks_of_its_primary() {
     assert_eq!([resolved(&["a"]), resolved(&["b"]), resolved(&["b", "a"])], [30, 30, 70]);
 }
 
-/// W22
+/// A scan of the disk backfills the journal, so that other watches need not repeat the scan (W22).
 #[test]
 fn a_scan_fills_the_journal_for_its_whole_rows() {
     let mut watched = Watched::idle(JournalBounds::default());
@@ -707,7 +712,8 @@ fn a_scan_fills_the_journal_for_its_whole_rows() {
     assert_eq!(behind_after("", 0, 25, 1000), (Vec::new(), "a12 b14 b16 c18".to_owned()));
 }
 
-/// W22: the first look is given up, and the second one comes in the middle of the scan.
+/// The scan's first search of the journal visits too many entries, and is given up. The second search comes in the
+/// middle of the scan (W22).
 #[test]
 fn a_sparse_scan_beside_a_long_journal_has_all_its_changes() {
     let mut watched = Watched::idle(JournalBounds::default());

@@ -1,4 +1,5 @@
-//! The steps that scans take over dead rows, and the cases in which a gap must not be used.
+//! Tests how many steps (gets and cursor moves) a scan takes over deleted keys, and when it must not use a gap. A *gap*
+//! is a cached range of deleted keys, and belongs to a *tenure*: a leadership of one range in one term.
 
 use engine::{EngineError, Family, StateIterator};
 use proto::txn::RegionGcRequest;
@@ -9,7 +10,7 @@ use crate::gaps::Gaps;
 const DEAD: u64 = 1000;
 
 impl Tenure {
-    /// The keys `1..=DEAD` have a put and a delete each.
+    /// Returns a tenure in which each of the keys `1..=DEAD` was put and then deleted.
     fn with_dead_rows(bounds: GapBounds) -> Self {
         let mut tenure = Self::new(bounds);
         tenure.commit(Op::Put, 1..=DEAD);
@@ -23,7 +24,7 @@ impl Tenure {
         assert_eq!(PrewriteRequest::response(answer).unwrap().errors, []);
     }
 
-    /// The keys and the steps of a scan at a new timestamp.
+    /// Scans at a new timestamp. Returns the keys that were found, and the number of steps.
     pub(super) fn scan_now(&mut self, limit: u32, reverse: bool) -> (Vec<u64>, usize) {
         let version = self.timestamp();
         numbers(self.serve(scan(version, limit, reverse)))
@@ -74,7 +75,7 @@ fn the_gaps_of_all_tenures_share_one_bound() {
     assert_eq!(counts(), [0, 0, 1, 1, 1, 1]);
     assert_eq!(tenure.events(GapEvent::Lost), 2);
 
-    // A write makes a border of the last gap longer.
+    // A write with a long key cuts the last gap, so that gap needs more memory.
     drop(all[5].write(vec![crate::key::encode(&[b'z'; 1024])], tenure.mvcc().shared_by_gaps()));
     assert_eq!(counts(), [0, 0, 0, 1, 1, 1]);
 
@@ -109,7 +110,7 @@ fn the_polls_of_a_queue_stay_short() {
             assert!(found.is_empty() == (head == tail) && steps < 20, "round {round}: {found:?} in {steps} steps");
             rounds.push(tenure.now);
         }
-        // A reader that is a little late loses only the newest gaps.
+        // A reader with a slightly old timestamp can still skip all gaps but the newest ones.
         let late = rounds[rounds.len() - 4];
         let (found, steps) = numbers(tenure.serve(scan(late, 1, reverse)));
         assert!(found == [place(head - 3)] && steps < 60, "{found:?} in {steps} steps");
@@ -163,7 +164,7 @@ fn a_reader_below_the_deletes_uses_no_gap() {
     assert!(!fails(now) && tenure.events(GapEvent::Skipped) == 1);
 }
 
-/// The later gap knows nothing of the deletes, because GC has removed them.
+/// GC has removed the deletes, so a gap that is found later lacks their timestamps. An older snapshot must not use it.
 #[test]
 fn a_scan_uses_no_gap_from_after_its_snapshot() {
     let mut tenure = Tenure::new(GapBounds { min_rows: 1, ..GapBounds::default() });
@@ -192,7 +193,7 @@ fn gaps_outlive_gc() {
 
 #[test]
 fn the_tombstones_of_the_engine_become_a_gap() {
-    /// An engine whose `write` has more tombstones than a first slice may pass.
+    /// An engine whose column family `write` has more tombstones than the first slice of a scan may pass.
     struct Crowded(Arc<dyn StateRead>);
 
     impl StateRead for Crowded {

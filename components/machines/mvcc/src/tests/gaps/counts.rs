@@ -1,4 +1,5 @@
-//! The steps that counts take, and the cases in which a tally must go (G5, G6).
+//! Tests how many steps (gets and cursor moves) a count of keys takes, and when a cached count must be dropped (G5,
+//! G6).
 
 use proto::kvrpcpb::{BatchRollbackRequest, DeleteRangeRequest, ScanResponse};
 use proto::txn::RegionGcRequest;
@@ -12,7 +13,7 @@ fn count(version: u64) -> ScanRequest {
 }
 
 impl Tenure {
-    /// The even keys below twice so many have a value, and are counted.
+    /// Returns a leader with values for the even keys below `2 * keys`, which it has counted once.
     fn counted(keys: u64) -> Self {
         let mut tenure = Self::new(GapBounds::default());
         tenure.commit(Op::Put, (0..keys).map(|number| 2 * number));
@@ -26,7 +27,7 @@ impl Tenure {
         (ScanRequest::response(answer).unwrap(), steps)
     }
 
-    /// The keys and the steps of a count without pairs.
+    /// Runs a count that returns no pairs. Returns the number of keys, and the number of steps.
     fn count(&self, request: ScanRequest) -> (u64, usize) {
         let (response, steps) = self.ask(request);
         assert_eq!((response.error, response.pairs), (None, Vec::new()));
@@ -60,7 +61,7 @@ fn a_count_reads_each_changed_row_once() {
     let mut tenure = Tenure::counted(8192);
     let mut rng = Rng::new(2);
     let mut model: std::collections::BTreeSet<u64> = (0..8192).map(|number| 2 * number).collect();
-    // Each tally gets far more changes than it may have at once.
+    // Over all rounds, each cached count gets far more changed rows than it may hold at one time.
     for _ in 0..200 {
         for _ in 0..10 {
             let (number, is_put) = (rng.below(16_000), rng.one_in(2));

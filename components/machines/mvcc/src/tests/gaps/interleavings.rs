@@ -1,5 +1,5 @@
-//! Requests whose stages interleave at random. Each read has a twin without gaps and tallies on the same snapshot, and
-//! must answer as the twin does.
+//! Runs requests whose stages interleave at random. Each read has a *twin*: the same read on the same snapshot, but
+//! without gaps (cached ranges of deleted keys) and without cached counts. Both must give the same answer.
 
 use layer::latches::{Granted, Latches, Ticket};
 use proto::kvrpcpb::{
@@ -12,7 +12,7 @@ use super::*;
 use crate::gaps::Gaps;
 
 const KEYS: u64 = 20;
-/// Reads lie at most so far in the past, and the safe point lies at least half as far.
+/// A read's timestamp lies at most this far in the past. The GC safe point lies at least half as far in the past.
 const PAST: u64 = 400;
 
 /// What a request does next.
@@ -22,7 +22,7 @@ enum Stage {
     Evaluate,
     Apply(WriteBatch, Option<Answer>),
     Release(Option<Answer>),
-    /// The latches are free, and the progress still lives.
+    /// The request has released its latches, but its state is not dropped yet.
     End(Answer),
 }
 
@@ -61,7 +61,8 @@ impl World {
     fn request(&mut self) -> Request {
         match self.rng.below(32) {
             0..=10 if self.is_counted => {
-                // Later commits in two phases may lie below an invented timestamp (T11).
+                // Some reads use a timestamp that the TSO has not given. A later two-phase commit may lie below it
+                // (T11).
                 let version = self.read_timestamp() + if self.rng.one_in(20) { 100 } else { 0 };
                 let skip = if self.rng.one_in(4) { 1 + self.rng.below(6) as u32 } else { 100 };
                 ScanRequest { skip, start_key: self.key(), end_key: self.key(), ..scan(version, 100, false) }.into()
@@ -129,7 +130,7 @@ impl World {
         self.tasks.extend(granted.into_iter().map(|(task, ticket)| Task { ticket, stage: Stage::Snapshot, ..task }));
     }
 
-    /// Declares a read once more, while the tenure seems to have no gaps and no tallies.
+    /// Declares a read once more, with the leader's gaps and cached counts hidden, and returns that twin.
     fn twin(&mut self, request: &Request) -> Running {
         let none = Arc::new(Gaps::new(GapBounds { min_rows: u64::MAX, tally_keys: 0, ..GapBounds::default() }));
         let gaps = std::mem::replace(&mut self.tenure.memory.gaps, none);
@@ -201,7 +202,7 @@ impl World {
                 let keys = request.mutations.into_iter().map(|mutation| mutation.key).collect();
                 return self.prewritten.push((request.start_version, keys, answer.min_commit_ts));
             }
-            // The commit of such a lock only removes it.
+            // The commit of a pessimistic lock only removes the lock.
             (Request::PessimisticLock(request), _) => {
                 return self.prewritten.push((request.start_version, vec![request.primary_lock], 0));
             }
@@ -215,14 +216,15 @@ impl World {
     }
 }
 
-/// What a client takes from the answer of a count: the keys before the first lock, and the pairs from that lock on.
+/// Returns what a client takes from the answer of a count: the number of keys before the first lock, and the pairs from
+/// that lock on.
 fn counted(answer: &Answer) -> (usize, &[kvrpcpb::KvPair]) {
     let Answer::Scan(response) = answer else { panic!("{answer:?} answers a scan") };
     let read = response.pairs.iter().take_while(|pair| pair.error.is_none()).count();
     (response.skipped as usize + read, &response.pairs[read..])
 }
 
-/// Runs random requests under random bounds. Gives the tenure, for its metrics.
+/// Runs random requests under random bounds. Returns the leader's state, so that the caller can check its metrics.
 fn run(seed: u64, is_counted: bool) -> Tenure {
     let mut rng = Rng::new(seed);
     let max_journal_bytes = [100, 10_000][rng.below(2) as usize];

@@ -1,4 +1,7 @@
-//! Gaps and tallies (G1 to G6), in a tenure whose requests the test moves stage by stage.
+//! Tests of gaps (cached ranges of deleted keys, which scans skip) and of cached counts (G1 to G6).
+//!
+//! The tests drive one *tenure* (a leadership of one range in one term), and move each request through its stages by
+//! hand. A request is evaluated in *slices* with a budget of *steps*. A step is a get, or a move of a cursor.
 
 mod costs;
 mod counts;
@@ -14,10 +17,10 @@ use super::steps::Slice;
 use super::*;
 use crate::{CommandProgress, GapBounds, Memory, Request};
 
-/// So many bytes of an answer count as one step of a slice.
+/// The number of bytes in an answer that count as one step of a slice.
 const STEP_BYTES: usize = 1024;
 
-/// Spends the steps of a turn, and counts them.
+/// Uses up the remaining steps of a slice, and returns their number.
 fn steps_left(turn: &Turn<'_>) -> usize {
     std::iter::from_fn(|| (!turn.is_slice_over()).then(|| turn.take_room(STEP_BYTES).unwrap())).count()
 }
@@ -27,7 +30,7 @@ struct Tenure {
     memory: Memory,
     /// The last timestamp that was given.
     now: u64,
-    /// The steps of a first slice, and of a later one.
+    /// The budgets of steps for a request's first slice, and for each later slice.
     slice_steps: [usize; 2],
 }
 
@@ -84,7 +87,7 @@ impl Tenure {
         running.is_long = false;
     }
 
-    /// Evaluates one slice of at most so many steps. Gives the steps that it has taken, too.
+    /// Evaluates one slice with a budget of `steps`. Returns the outcome, and the number of steps that were used.
     fn evaluate(&self, running: &mut Running, steps: usize) -> (Step<Answer>, usize) {
         let slice = Slice { is_long: running.is_long };
         let turn = Turn::new(self.region.sandbox.region(), &**running.data.as_ref().unwrap(), &slice);
@@ -120,7 +123,7 @@ impl Tenure {
         running
     }
 
-    /// Serves the rest of a request. Gives its answer, and its gets and moves of cursors.
+    /// Serves the rest of a request. Returns its answer, and the number of its gets and cursor moves.
     fn finish(&self, mut running: Running) -> (Answer, usize) {
         let mut sum = 0;
         loop {
@@ -158,12 +161,12 @@ fn mutations(op: Op, numbers: impl IntoIterator<Item = u64>) -> Vec<Mutation> {
     numbers.into_iter().map(|number| Mutation { op: op.into(), ..put(&name(number), "1") }).collect()
 }
 
-/// A scan of all keys.
+/// Returns a request that scans all keys.
 fn scan(version: u64, limit: u32, reverse: bool) -> ScanRequest {
     ScanRequest { version, limit, reverse, ..Default::default() }
 }
 
-/// A validation of all keys.
+/// Returns a request that validates all keys.
 fn validate(start_ts: u64, commit_ts: u64) -> ValidateRequest {
     ValidateRequest { ranges: vec![kvrpcpb::KeyRange::default()], start_ts, commit_ts }
 }
