@@ -1,5 +1,10 @@
-//! Rounds of raft: step many regions, write all their entries and hard states in one synced batch, and then send the
-//! messages that waited for the write (D1).
+//! The raft poller, which works in *rounds*. A round steps many regions, writes all their entries and hard states in
+//! one batch with one fsync, and then sends the messages that had to wait for that write (D1).
+//!
+//! Each region is an *actor* with a mailbox, around a *machine*: the peer's state machine, which returns *effects* for
+//! the poller to carry out. A machine ends before its peer is removed, replaced by a snapshot, or restarted. The peer
+//! then *rests* until its outstanding writes are complete. With several pollers, *log writers* (threads of their own)
+//! write the batches.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,13 +29,16 @@ use crate::regions::Regions;
 use crate::repair::Repair;
 use crate::snapshots::Snapshots;
 
-/// A round may be once more as large for each such time that the last write took (P12). The steps of a usual round take
-/// less CPU time than this, so the larger round still waits mostly for the disk.
+/// The batch limit of a round is multiplied by 1 + (duration of the last synced write ÷ this time), so a slow disk gets
+/// larger batches (P12). The steps of a usual round take less CPU time than this, so the larger round still spends most
+/// of its time on the disk.
 const TIME_PER_FACTOR: Duration = Duration::from_millis(10);
-/// A round that is still larger would count as stuck by its steps alone (P8).
+/// The largest multiplier of the batch limit. The steps of a still larger round would take so long that the store would
+/// consider the poller stuck, and stop its heartbeats (P8).
 const MAX_ROUND_FACTOR: u128 = 64;
 
-/// One raft poller. It gives each group of effects to the part that carries the group out, so it holds most parts.
+/// One raft poller. It passes each effect to the part of the store that carries it out, so it holds most of these
+/// parts.
 pub(crate) struct RaftPoller {
     env: Arc<Env>,
     regions: Arc<Regions>,
@@ -51,14 +59,14 @@ pub(crate) struct RaftPoller {
     round: RaftRound,
     effects: Vec<Effect>,
     started: Instant,
-    /// How long this poller has waited for its last write. Zero beside log writers.
+    /// How long this poller waited for its last synced write. Zero if log writers do the writes.
     last_write: Duration,
-    /// The region of the present step, for the message after a panic.
+    /// The region that is being stepped, for the error message after a panic.
     current: RegionId,
 }
 
 impl RaftPoller {
-    /// All raft pollers of a store.
+    /// Creates all raft pollers of a store.
     pub(crate) fn all(parts: &StoreParts, writer: LogWriter) -> Vec<Self> {
         std::iter::repeat_n(writer, parts.env.config.raft_pollers.max(1))
             .map(|writer| Self::new(parts, writer))
@@ -105,20 +113,22 @@ impl RaftPoller {
         }
     }
 
-    /// Says whether the poller is in a round, for a driver whose rounds take virtual time.
+    /// Tells the watch for stuck pollers whether this poller is in a round. The simulator needs this, because its
+    /// rounds take virtual time.
     pub(crate) fn set_busy(&self, is_busy: bool) {
         self.watched.set_busy(is_busy);
     }
 
-    /// Lets a step take only half of the region's messages. For a driver without threads, in which no message comes
-    /// during a round.
+    /// Lets each step take only half of the region's messages. In a driver without threads, no message arrives during a
+    /// round. The other half then stands in for such messages.
     pub(crate) fn halve_inboxes(&mut self) {
         self.halves_inboxes = true;
     }
 
     /// Gives a region its messages, and carries out the effects.
     fn step(&mut self, actor: &mut RaftActor, inbox: &mut Vec<RaftMessage>) -> Result<(), StoreError> {
-        // Before the messages: a write is judged by the present state of the disk (D18).
+        // Update the disk's state before the messages, so that a write is accepted or refused by the present free space
+        // (D18).
         let usage = self.disk.usage();
         if actor.running().is_some_and(|region| region.disk_usage() != usage) {
             self.take(actor, Input::Store(StoreInput::DiskUsage(usage)))?;
@@ -156,13 +166,15 @@ impl RaftPoller {
                 self.take_from_mailbox(actor, input)?;
             }
             RaftMessage::Input(input) => {
-                // Each start and each recovery fence is followed by an inspection.
+                // An unsafe recovery fences the keys that it takes from their old regions. The peer's range can change
+                // by apply. An inspection follows each start and each new recovery fence.
                 let may_change_recovery_fence = match &input {
                     Input::Completed(_, Completion::Applied { changes, .. }) => !changes.is_empty(),
                     other => matches!(other, Input::Inspect(_)),
                 };
                 self.take_from_mailbox(actor, input)?;
-                // Before the next input: a peer that has absorbed recovery-fenced keys must not serve them (U4).
+                // Check this before the next input: a peer that has absorbed recovery-fenced keys by a merge must not
+                // serve them (U4).
                 let is_outdated = |region: &Region| {
                     self.lifecycle.recovery_fences().cover(region.descriptor()) != region.is_recovery_fenced()
                 };
@@ -204,8 +216,8 @@ impl RaftPoller {
         Ok(actor.step(input, self.regions.table(), &mut self.effects)?)
     }
 
-    /// Gives a region an input that may be an append. All regions share the disk's space for entries, and one round may
-    /// bring more (D18).
+    /// Gives a region an input that may be an append. Before an append, the region learns whether the disk has space
+    /// for the entries. All regions share that space, and a single round may bring more entries than fit (D18).
     fn take_from_mailbox(&mut self, actor: &mut RaftActor, input: Input) -> Result<(), StoreError> {
         if matches!(&input, Input::Message(message) if message.is_disk_full) {
             self.env.deletes.note_full_disk(self.env.clock.now());
@@ -222,7 +234,7 @@ impl RaftPoller {
         let unstable = |actor: &RaftActor| actor.running().map_or(0, Region::unstable_bytes);
         let before = unstable(actor);
         self.take(actor, input)?;
-        // After the step: refused and repeated entries must leave the space to those that the log takes.
+        // Count the bytes after the step, so that refused and duplicate entries use up none of the space.
         self.disk.took_entries(unstable(actor).saturating_sub(before));
         Ok(())
     }
@@ -231,7 +243,8 @@ impl RaftPoller {
     /// machine (D10).
     fn finish(&mut self, actor: &mut RaftActor) -> Result<(), StoreError> {
         self.finish_round(actor)?;
-        // After the effects: a `Persist` has taken the charge along.
+        // The charge counts the messages' bytes against the store's bound for unwritten bytes. Release it after the
+        // effects: if there was a `Persist`, the round holds the charge now, until its write.
         actor.release_charge();
         let Some(rest) = actor.resting() else { return Ok(()) };
         match rest.settle() {
@@ -256,15 +269,16 @@ impl RaftPoller {
             let again = self.carry_out(actor);
             assert!(again.is_none(), "a machine ends once");
         }
-        // After the rest has begun: a resting peer defers no entries, because it waits until apply has reported all of
-        // them (D10).
+        // Do this after a rest has begun. A resting peer must not hold committed entries back, because it waits until
+        // apply has reported all of them (D10).
         if let Some(apply) = actor.take_committed(self.env.config.region.capacities.deferred_entries) {
             self.router.send_to_apply(apply);
         }
         Ok(())
     }
 
-    /// Gives each effect to its part, in the order of the effects. Returns why the machine has ended, if it has.
+    /// Passes each effect, in order, to the part of the store that carries it out. Returns why the machine has ended,
+    /// if it has.
     fn carry_out(&mut self, actor: &mut RaftActor) -> Option<Ending> {
         let mut ending = None;
         for effect in self.effects.drain(..) {
@@ -282,7 +296,7 @@ impl RaftPoller {
                 }
                 Effect::Send(message) => self.env.send(message),
                 Effect::Apply(apply) => actor.add_committed(apply),
-                // A worker reads: here all regions would wait for the read (V5).
+                // A worker reads the log. On this thread, all regions of the round would wait for the read (V5).
                 Effect::ReadLog(read) => self.reads.read_log(read),
                 Effect::Answer(answer @ Answer::Split(_, Ok(_))) => self.round.split_answers.push(answer),
                 Effect::Answer(answer) => self.env.answer(answer),
@@ -302,9 +316,10 @@ impl RaftPoller {
     /// Writes the round, and then gives the regions their completions. Repeats this while the regions ask for more
     /// writes: a single voter that wins its election asks twice.
     fn write(&mut self, actors: &mut [Box<RaftActor>]) -> Result<(), StoreError> {
-        // Before the write: a leader's appends travel while this store syncs its own log (D1).
+        // Send before the write, so that a leader's appends travel while this store syncs its own log (D1).
         self.env.outbox.flush();
-        // Before the regions are given back: a region's next split must queue behind this one (D19).
+        // Pass the round to the log writers, if there are any, before the regions are released. A region's next split
+        // must queue behind the split of this round (D19).
         self.writer.hand_over(&mut self.round);
         if self.round.is_empty() {
             return Ok(());
@@ -317,7 +332,8 @@ impl RaftPoller {
             runtime::wakes::together(|| -> Result<(), StoreError> {
                 let places: Vec<usize> = written.iter().map(|write| place_of(write, actors, &by_region)).collect();
                 for (turn, Written { region, generation, ready }) in written.into_iter().enumerate() {
-                    // Other threads have used the processor's caches during the sync.
+                    // Prefetch the next actors, because other threads have used the processor's caches during the
+                    // fsync.
                     prefetch::upcoming(&places[turn + 1..], |at, depth| actors[*at].prefetch(depth));
                     let actor = &mut actors[places[turn]];
                     self.current = region;
@@ -326,14 +342,15 @@ impl RaftPoller {
                 }
                 Ok(())
             })?;
-            // The votes and acknowledgements that waited for this write (D1).
+            // Send the votes and acknowledgements that waited for this write (D1).
             self.env.outbox.flush();
         }
         Ok(())
     }
 }
 
-/// The place of the actor that has asked for a write. `by_region` has the places of all actors, sorted.
+/// Returns the index in `actors` of the actor that has asked for a write. `by_region` has the region and index of each
+/// actor, sorted by region.
 fn place_of(write: &Written, actors: &[Box<RaftActor>], by_region: &[(RegionId, usize)]) -> usize {
     let first = by_region.partition_point(|(region, _)| *region < write.region);
     let mut places = by_region[first..].iter().take_while(|(region, _)| *region == write.region).map(|(_, at)| *at);
@@ -363,13 +380,14 @@ impl Handler<RaftActor> for RaftPoller {
         self.supervisor.check(outcome, self.current);
     }
 
-    /// A message that misses this round waits for the fsync, and may then need another one. A log writer's thread
-    /// merges rounds by itself. The children of a split must not wait.
+    /// Returns whether the round should take newly arrived messages before its write. A message that misses this round
+    /// waits for the fsync, and may then need another one. There are two exceptions: a log writer's thread merges
+    /// rounds by itself, and the new regions of a split must not wait.
     fn wants_more(&mut self) -> bool {
         let syncs = !self.round.persists.is_empty() && self.writer.is_inline();
         let wants_more = syncs && self.round.splits.is_empty() && self.env.status.is_running();
         if wants_more {
-            // Before the next pass: the followers can begin meanwhile.
+            // Send before the next pass, so that the followers can begin their writes meanwhile.
             self.env.outbox.flush();
         }
         wants_more
@@ -387,7 +405,7 @@ impl Handler<RaftActor> for RaftPoller {
         if self.env.metrics.entry_cache_bytes.get().unsigned_abs() > self.env.config.max_cached_entry_bytes {
             actors.iter_mut().for_each(|actor| actor.shed_cache());
         }
-        // After the write: its completions may change what a region waits for (Q1).
+        // Schedule the ticks after the write, because its completions may change what a region waits for (Q1).
         for at in 0..actors.len() {
             prefetch::upcoming(&actors[at + 1..], |actor, depth| actor.prefetch(depth));
             let actor = &mut actors[at];

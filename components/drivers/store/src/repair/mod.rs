@@ -1,12 +1,17 @@
-//! What a store does about files that it cannot read (H1, H2, H6).
+//! Handles data files that a store cannot read (H1, H2, H6).
 //!
-//! A failed read *marks* its keys. A peer with marked keys is damaged, and makes way for a whole voter. The
-//! [`Scrubber`] then reads the files again: it ends the mark, or records the damage for good. It also reads all files
-//! in turn, to find damage before a client does.
+//! One bad block must not stop a whole store, nor fail requests that other replicas can serve. For example, a read at a
+//! leader meets a bad checksum. The store notes the region's keys as an *unreadable range*, and answers "not leader". A
+//! peer with unreadable keys is *damaged*, and transfers its leadership to a *whole* (undamaged) voter.
+//!
+//! The [`Scrubber`] then reads the file again. After a success it forgets the unreadable range. After repeated bad
+//! checksums it writes the file `DAMAGED`, and the coordinator has the store replaced. The scrubber also *scrubs*: it
+//! verifies all files in turn, to find damage before a client does. A *quick* scrub does that without pauses.
 //!
 //! Invariants:
-//! - A mark belongs to keys, as a file does. So no split, merge or snapshot ends it.
-//! - No compaction runs while a file is known to fail its checksum.
+//! - An unreadable range belongs to keys, as a file does, and not to a region. So no split, merge or snapshot ends it.
+//! - No compaction runs while a file is known to fail its checksum. A compaction that meets the damage would end all
+//!   writes of its engine.
 
 mod scrubber;
 
@@ -26,34 +31,35 @@ use crate::env::Env;
 use crate::peer::Router;
 use crate::regions::Regions;
 
-/// With so many marks, the next one is for the whole store.
+/// The most unreadable ranges that a store tracks separately. The next failed read makes the whole store count as
+/// unreadable.
 const MAX_MARKS: usize = 64;
 
-/// What a store knows of its own files.
+/// What a store knows about the health of its own files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Soundness {
-    /// The lasting damage that the disk has recorded.
+    /// The confirmed damage, as recorded in the file `DAMAGED`.
     pub damage: Option<Damage>,
     /// The regions whose replica here cannot be read, or could not a moment ago.
     pub unreadable: Vec<RegionId>,
-    /// The error of the first such read. It names the file, as a rule.
+    /// The error of the first failed read. It usually names the file.
     pub cause: Option<String>,
-    /// The time since the start of the last whole scrub that found nothing, in this process. `None` while a
-    /// file cannot be read.
+    /// The time since the start of this process's last complete scrub that found no damage. `None` without such a
+    /// scrub, and while a file cannot be read.
     pub scrubbed_ago: Option<Duration>,
-    /// Why the last file could not be checked, although it may be whole.
+    /// The last error that kept the scrub from checking a file. Such an error does not mean that the file is damaged.
     pub scrub_error: Option<String>,
 }
 
-/// Keys that could not be read.
+/// A range of keys that could not be read.
 #[derive(Clone, Debug)]
 struct Mark {
-    /// `None` for the whole store, with the system region.
+    /// The keys. `None` stands for the whole store, including the system region, which holds the coordinator's records.
     keys: Option<KeyRange>,
     cause: String,
-    /// How often a file has failed its checksum since the mark, or `None` if the last error was another one.
+    /// How often the scrubber has found a bad checksum for this range. `None` if the last error was not a bad checksum.
     mismatches: Option<u32>,
-    /// When to read again. `None` once the damage is recorded.
+    /// When the scrubber reads the files again. `None` once the damage is recorded in `DAMAGED`.
     due: Option<Instant>,
 }
 
@@ -61,24 +67,25 @@ struct Mark {
 struct State {
     marks: Vec<Mark>,
     damage: Option<Damage>,
-    /// When the last whole scrub began that found nothing.
+    /// The start of the last complete scrub that found no damage.
     clean_at: Option<Instant>,
-    /// When the quick scrub was asked for that runs now, or comes next.
+    /// When a quick scrub was requested, if one runs now or comes next.
     quick_at: Option<Instant>,
     scrub_error: Option<String>,
 }
 
-/// The marks of a store, and the state of its scrub.
+/// The unreadable ranges of a store, and the state of its scrub.
 pub(crate) struct Repair {
     env: Arc<Env>,
     regions: Arc<Regions>,
     router: Arc<Router>,
     state: Mutex<State>,
-    /// Beside the lock, because each step of each region asks.
+    /// Whether any range is unreadable. Each step of each region checks this, so it needs no lock.
     has_marks: AtomicBool,
 }
 
-/// The keys that a failed read of a region marks. The records of the system region lie among the store's own.
+/// Returns the keys that count as unreadable after a failed read of a region. For the system region this is `None`, the
+/// whole store, because its records lie among the store's own records.
 pub(crate) fn keys_of(region: &RegionDescriptor) -> Option<&KeyRange> {
     (!region.is_system()).then_some(&region.range)
 }
@@ -92,7 +99,7 @@ impl Mark {
 impl Repair {
     pub(crate) fn new(env: &Arc<Env>, regions: &Arc<Regions>, router: &Arc<Router>) -> Self {
         let damage = env.engines.disk.damage();
-        // The marks were only in memory, so a damaged store must find its bad files again.
+        // The unreadable ranges were only in memory, so a damaged store must find its bad files again after a restart.
         let quick_at = damage.is_some().then(|| env.clock.now());
         Self {
             env: Arc::clone(env),
@@ -103,14 +110,15 @@ impl Repair {
         }
     }
 
-    /// Whether a region has marked keys.
+    /// Returns whether a region has unreadable keys.
     #[inline]
     pub(crate) fn covers(&self, region: &RegionDescriptor) -> bool {
         self.has_marks.load(Ordering::Acquire)
             && self.state.lock().marks.iter().any(|mark| mark.covers(keys_of(region)))
     }
 
-    /// Marks the keys of a failed read, or with `None` the whole store. False if the error says nothing about a file.
+    /// Notes the keys of a failed read as unreadable, or with `None` the whole store. Returns false, and notes nothing,
+    /// if the error is neither a corruption nor an IO error.
     pub(crate) fn mark(&self, keys: Option<&KeyRange>, error: &EngineError) -> bool {
         if !matches!(error, EngineError::Corruption { .. } | EngineError::Io { .. }) {
             return false;
@@ -121,15 +129,16 @@ impl Repair {
         true
     }
 
-    /// The same for the keys of a region.
+    /// Like `mark`, for all keys of a region.
     pub(crate) fn mark_region(&self, region: &RegionDescriptor, error: &EngineError) -> bool {
         self.mark(keys_of(region), error)
     }
 
-    /// The result of background work on some keys; `None` if the work has met an unreadable file.
+    /// Filters the result of background work on `keys`. If the work has met an unreadable file, notes the keys as
+    /// unreadable and returns `None`, so that the store keeps running.
     ///
     /// # Errors
-    /// Each other error of the work.
+    /// Any other error of the work.
     pub(crate) fn bear<T>(&self, keys: Option<&KeyRange>, result: engine::Result<T>) -> engine::Result<Option<T>> {
         match result {
             Err(error) if self.mark(keys, &error) => Ok(None),
@@ -137,7 +146,7 @@ impl Repair {
         }
     }
 
-    /// Finds the answer for a request whose read has failed: "not leader", if another replica can serve it.
+    /// Answers a request whose read has failed. The answer is "not leader" if another replica can serve the request.
     pub(crate) fn refuse(
         &self,
         region: RegionId,
@@ -166,7 +175,8 @@ impl Repair {
             }
             _ => RequestError::NotLeader { region, leader: None },
         };
-        // After the mark: the peer learns of it before its next input.
+        // Ask the peer only after the keys are noted as unreadable. The peer learns of that before its next input, so
+        // its status tells whether it hands the leadership over.
         self.router.ask(region, Input::Inspect(Responder::new(move |status| respond(answer(status)))));
     }
 
@@ -192,13 +202,13 @@ impl Repair {
         let now = self.env.clock.now();
         let mut state = self.state.lock();
         let is_recent = |began: Option<Instant>| began.is_some_and(|began| now.since(began) <= age);
-        // A store with marks cannot pass, and would read all its files again and again.
+        // A store with unreadable ranges cannot pass a scrub, and would read all its files again and again.
         if !is_recent(state.clean_at) && !is_recent(state.quick_at) && state.marks.is_empty() {
             state.quick_at = Some(now);
         }
     }
 
-    /// Records damage for good (H2). False if the disk has not taken the record.
+    /// Records confirmed damage in the file `DAMAGED`, for good (H2). Returns false if the file could not be written.
     pub(crate) fn record(&self, cause: String) -> bool {
         let disk = &self.env.engines.disk;
         if let Err(error) = disk.mark_damaged(&Damage { kind: DamageKind::Unreadable, cause }) {
@@ -210,7 +220,7 @@ impl Repair {
         if let (None, Some(damage)) = (&state.damage, &damage) {
             error!(self.env.logger, "the store is damaged, and must be rebuilt: see `raftyard ctl health`";
                 "cause" => &damage.cause);
-            // One bad file is often not the only one.
+            // Check all other files now: one bad file is often not the only one.
             state.quick_at = Some(self.env.clock.now());
         }
         state.damage = damage;
@@ -229,14 +239,14 @@ impl Repair {
         state.marks.push(Mark { keys, cause: error.cause(), mismatches, due: Some(self.env.clock.now()) });
         self.has_marks.store(true, Ordering::Release);
         drop(state);
-        // A leader may sleep. A follower learns of the mark with its next input.
+        // Wake the affected leaders, which may be hibernating. A follower learns of the damage with its next input.
         let led = self.regions.table().led().into_iter().filter_map(|region| self.regions.table().get(region));
         for view in led.filter(|view| self.covers(&view.descriptor)) {
             self.router.force_send(view.descriptor.id, Input::Store(StoreInput::Damaged(true)));
         }
     }
 
-    /// The files of both engines.
+    /// Returns the data files of the log engine and of the state engine.
     fn engines(&self) -> impl Iterator<Item = &dyn DataFiles> {
         let engines = &self.env.engines;
         engines.log.data_files().into_iter().chain(engines.state.data_files())

@@ -1,4 +1,8 @@
-//! The worker that reads files: those of each mark (H2), and all of them in turn (H6).
+//! The background worker that verifies the checksums of a store's data files.
+//!
+//! The worker has two jobs. It reads the files of each *unreadable range* (keys whose read has failed) again, to
+//! confirm the damage or to clear the range (H2). And it *scrubs*: it reads all files in turn (H6). A regular pass of
+//! the scrub is spread over `raftstore.scrub-interval-ms`. A *quick* pass has no pauses.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,27 +15,29 @@ use types::{Instant, planted};
 
 use super::{MAX_MARKS, Mark, Repair};
 
-/// A file is damaged when it has failed its checksum so often, with these pauses. Bad memory spoils only one read.
+/// A file counts as damaged after this many bad checksums, with `PAUSE` between the reads. One bad checksum is no
+/// proof, because faulty memory can spoil a single read.
 const MISMATCHES: u32 = 3;
 const PAUSE: Duration = Duration::from_secs(10);
 
-/// The scrub rests for so long after a start, at most.
+/// The longest time between the start of the store and the first file of the scrub.
 const FIRST_REST: Duration = Duration::from_secs(60);
 
-/// A run begins no further file after this part of the time between two runs.
+/// A run begins no further file after 1/2 of the time between two runs. So even a quick pass takes only about half of a
+/// thread.
 const SHARE_OF_TIME: u32 = 2;
 
-/// A file, and the number of its engine.
+/// The index of an engine, and one of its files.
 type Listed = (usize, DataFile);
 
-/// One reading of all files.
+/// One pass of the scrub over all files.
 struct Pass {
     began: Instant,
     /// The files that are left, in the order of their names.
     files: VecDeque<Listed>,
-    /// The size of all files, with those that are read.
+    /// The total size of all files, including those that the pass has read already.
     bytes: u64,
-    /// Whether the pass has read each file so far, and found nothing.
+    /// Whether the pass has skipped no file so far, and has found no damage.
     is_clean: bool,
 }
 
@@ -42,7 +48,7 @@ pub(crate) struct Scrubber {
     due: Instant,
     /// When the last pass ended, or the store started.
     ended: Instant,
-    /// The causes of the last reads that have met damage in files which then passed their check.
+    /// The error texts of recent reads that reported a damaged file, although the scrubber then found no damage.
     unconfirmed: VecDeque<String>,
 }
 
@@ -53,14 +59,16 @@ impl Scrubber {
         Self { repair: Arc::clone(repair), pass: None, due, ended: now, unconfirmed: VecDeque::new() }
     }
 
-    /// Reads the files that are due. An error never stops the store: it ends in a mark, or in health.
+    /// Reads the files that are due. An error never stops the store: it becomes an unreadable range, or is shown by
+    /// `raftyard ctl health`.
     pub(crate) fn run(&mut self) {
         let env = Arc::clone(&self.repair.env);
         let began = env.clock.now();
-        // Before the reads, which may take long: a compaction must not meet the damage meanwhile.
+        // Pause the compactions before the reads, which may take long. A compaction must not meet the damage meanwhile.
         self.hold_compactions();
         let count = self.repair.state.lock().marks.len();
-        // From the end: other threads only append, and a mark that ends then moves no unread one.
+        // Go backwards. Other threads only append to the list, so the removal of a range shifts no index that is still
+        // to come.
         (0..count).rev().for_each(|number| self.confirm(number, began));
         while env.clock.now().since(began) <= env.config.upkeep_interval / SHARE_OF_TIME && self.step() {}
         self.hold_compactions();
@@ -89,7 +97,8 @@ impl Scrubber {
         self.repair.engines().nth(*engine).map_or(Ok(()), |files| files.verify(file))
     }
 
-    /// Reads the files of a mark again, if that is due (H2).
+    /// Reads the files of the unreadable range with this index again, if that is due. Clears the range after a success,
+    /// and records the damage after repeated bad checksums (H2).
     fn confirm(&mut self, number: usize, now: Instant) {
         let repair = Arc::clone(&self.repair);
         let mut mark = repair.state.lock().marks[number].clone();
@@ -127,14 +136,17 @@ impl Scrubber {
         repair.state.lock().marks[number] = mark;
     }
 
-    /// Counts a read's verdict that the check has not confirmed. A check cannot see all that a read refuses.
+    /// Notes that a read has reported a damaged file which then passed its check. Returns true when the same error has
+    /// come `MISMATCHES` times. The file then counts as damaged, because the check cannot see every fault that fails a
+    /// read.
     fn keeps_returning(&mut self, cause: &str) -> bool {
         self.unconfirmed.truncate(MAX_MARKS);
         self.unconfirmed.push_front(cause.to_owned());
         self.unconfirmed.iter().filter(|earlier| *earlier == cause).count() >= MISMATCHES as usize
     }
 
-    /// Reads the file that the error names, or else each file that may hold the marked keys.
+    /// Verifies the file that the error names, or else each file that may hold the unreadable keys. Returns the first
+    /// file that fails, with its error.
     fn first_failure(&self, mark: &Mark) -> engine::Result<Option<(DataFile, EngineError)>> {
         let is_named = |(_, file): &Listed| mark.cause.contains(&file.name);
         let mut files = self.list()?;
@@ -157,14 +169,15 @@ impl Scrubber {
         self.repair.has_marks.store(!state.marks.is_empty(), Ordering::Release);
     }
 
-    /// What deleting the file of a mark would do. Only for a planted bug.
+    /// Deletes the keys of an unreadable range, as the deletion of its file would. Only a planted bug (a mutation test)
+    /// calls this.
     fn delete_keys(&self, mark: &Mark) -> bool {
         let mut batch = StateBatch::default();
         Family::OF_REGIONS.into_iter().for_each(|of| batch.delete_range(of, mark.keys.clone().unwrap_or_default()));
         self.repair.env.engines.state.write(&batch).is_ok()
     }
 
-    /// Reads the next file of the scrub, if that is due (H6). False when nothing more is due.
+    /// Reads the next file of the scrub, if that is due (H6). Returns false when nothing more is due.
     fn step(&mut self) -> bool {
         let env = Arc::clone(&self.repair.env);
         let (now, interval) = (env.clock.now(), env.config.scrub_interval);
@@ -174,7 +187,8 @@ impl Scrubber {
         }
         let running = self.pass.take().filter(|pass| quick_at.is_none_or(|asked| asked <= pass.began));
         let Some(mut pass) = running.or_else(|| self.begin(now, quick_at.is_some())) else { return false };
-        // The files share the interval by their sizes. So the pace needs no clock that outlasts a restart.
+        // After each file, the scrub pauses for that file's share of the interval, by size. So the pace needs no clock
+        // that outlasts a restart.
         let mut share = 1.0;
         if let Some(listed) = pass.files.pop_front() {
             pass.is_clean &= self.scrub(&listed);
@@ -195,7 +209,8 @@ impl Scrubber {
         false
     }
 
-    /// A regular pass goes on behind the cursor. A quick one must vouch for all files.
+    /// Begins a pass. A regular pass continues after the file that the stored cursor names. A quick pass reads all
+    /// files, because its result must hold for all of them.
     fn begin(&self, now: Instant, is_quick: bool) -> Option<Pass> {
         let all = self.list().map_err(|error| self.repair.state.lock().scrub_error = Some(error.cause())).ok()?;
         let cursor = if is_quick { String::new() } else { self.repair.env.engines.disk.scrub_cursor() };
@@ -207,7 +222,7 @@ impl Scrubber {
         Some(Pass { began: now, is_clean: files.len() == count, files, bytes })
     }
 
-    /// Reads one file. Returns whether it is whole.
+    /// Verifies one file, and returns whether it has passed.
     fn scrub(&self, listed: &Listed) -> bool {
         let file = &listed.1;
         match self.verify(listed) {

@@ -14,20 +14,21 @@ use crate::config::SplitConfig;
 use crate::regions::effort::Effort;
 use crate::regions::flow::RegionFlow;
 
-/// Fewer requests than these say nothing about where the load lies.
+/// The fewest sampled requests for a decision. Fewer samples say nothing about where the load lies.
 const MIN_SAMPLES: usize = 32;
 
-/// Each side must get one in so many requests at least: a cut that moves less only makes a region more.
+/// Each side of a split must get at least 1/4 of the requests. A split that moves less load only adds a region.
 const LEAST_SHARE: usize = 4;
 
-/// At most one in so many requests may need both sides: each of those becomes two.
+/// At most 1/4 of the requests may span both sides, because each of those becomes two requests after the split.
 const MOST_ACROSS_SHARE: usize = 4;
 
-/// One in so many of the latest requests must lie in each half of both sides.
+/// Each half of each side must get at least 1/16 of the newest samples. See `go_on`.
 const LATEST_PER_HALF: usize = 16;
 
 impl SplitConfig {
-    /// Whether what passed in a time is so much that the region is busy.
+    /// Returns whether a region is busy: whether the requests or bytes in `passed`, divided by `time`, reach a
+    /// configured rate.
     pub(crate) fn is_busy(&self, passed: RegionFlow, time: Duration) -> bool {
         let exceeds = |amount: u64, per_second: u64| {
             per_second > 0 && u128::from(amount) * 1_000 >= u128::from(per_second) * time.as_millis().max(1)
@@ -36,16 +37,19 @@ impl SplitConfig {
             || exceeds(passed.written_bytes + passed.read_bytes, self.busy_bytes_per_second)
     }
 
-    /// Whether a region's leader limits its rate (B12). The commands of a region run one group at a time, so half a
-    /// core is much for its writes. Reads use all cores, and cost the leader about twice their evaluation.
+    /// Returns whether the CPU time of a region's leader limits the region's throughput (B12). The stored procedures of
+    /// a region run one group commit at a time, so half a core is a high load for its writes. Reads can use all cores,
+    /// and cost the leader about twice the measured time of their evaluation.
     pub(crate) fn is_bottleneck(&self, effort: Effort, time: Duration) -> bool {
         2 * effort.writes > time || 3 * (effort.writes + effort.reads) > time * self.cores.max(1) as u32
     }
 }
 
-/// The key, strictly inside of the region, that divides best what was asked for, the latest last; nothing when no key
-/// takes load away for long: when one key is all that is asked for, most requests need both sides of any cut, or the
-/// requests wander.
+/// Returns the key, strictly inside of the region, that divides the sampled requests most evenly. `samples` has the key
+/// range of each request, with the newest last.
+///
+/// Returns `None` if no split would lower the load for long: all requests are for one key, too many requests span both
+/// sides of any key, or the hot spot is moving.
 pub(crate) fn split_key(region: &KeyRange, samples: &[KeyRange]) -> Option<Bytes> {
     if samples.len() < MIN_SAMPLES {
         return None;
@@ -70,9 +74,11 @@ pub(crate) fn split_key(region: &KeyRange, samples: &[KeyRange]) -> Option<Bytes
     best.map(|(_, key)| key.clone()).filter(|key| go_on(samples, key))
 }
 
-/// Whether the requests on both sides of a key go on where they were. The middles of what was asked for earlier part
-/// each side into halves, and the latest quarter of the requests must lie in all four. A request lies where it ends:
-/// one that looks for the first entry of a queue begins at the same key for ever.
+/// Returns whether the load on both sides of `key` stays where it was. Each side is divided at the median of its older
+/// samples. The newest quarter of the samples must hit all four parts; otherwise the hot spot is moving.
+///
+/// A request counts at the end of its range. Its start would mislead: a scan for the first entry of a queue always
+/// begins at the same key.
 fn go_on(samples: &[KeyRange], key: &Bytes) -> bool {
     let (earlier, latest) = samples.split_at(samples.len() / 4 * 3);
     let end = |range: &KeyRange| (!range.end.is_empty()).then(|| range.end.clone());
@@ -81,7 +87,7 @@ fn go_on(samples: &[KeyRange], key: &Bytes) -> bool {
     earlier.sort_unstable();
     let (left, right) = earlier.split_at(earlier.partition_point(|end| end <= key));
     let (Some(left), Some(right)) = (left.get(left.len() / 2), right.get(right.len() / 2)) else { return false };
-    // A single hot key is the middle of its side, and lies in both halves.
+    // A single hot key is the median of its side, so it must count for both halves.
     let halves: [&dyn Fn(&Bytes) -> bool; 4] =
         [&|end| end <= left, &|end| left <= end && end <= key, &|end| key < end && end <= right, &|end| right <= end];
     halves.iter().all(|lies_in| {
@@ -131,7 +137,7 @@ mod tests {
     fn one_hot_key_is_not_cut() {
         assert_eq!(split_key(&region(), &vec![point(7); 128]), None);
         let mut rng = Rng::new(1);
-        // Seven in eight requests are for one key: whichever side it is on, the other gets next to nothing.
+        // Seven in eight requests are for one key. Whichever side that key is on, the other side gets almost no load.
         let samples: Vec<_> = (0..128).map(|at| point(if at % 8 == 0 { rng.below(1_000) } else { 500 })).collect();
         assert_eq!(split_key(&region(), &samples), None);
     }
@@ -147,7 +153,8 @@ mod tests {
         assert_eq!(split_key(&at_start, &vec![point(1); 128]), None, "nor is it cut off at its own start");
     }
 
-    /// The requests of programs that take turns, and go on from these keys by one with each request.
+    /// Returns the samples of clients that take turns. Each client begins at one of the keys `from`, and moves to
+    /// higher keys.
     fn marching(from: &[u64]) -> Vec<KeyRange> {
         let at = |step: u64| point(from[step as usize % from.len()] + step);
         (0..128).map(at).collect()
@@ -159,7 +166,7 @@ mod tests {
         assert_eq!(split_key(&region(), &marching(&[0, 9, 4, 7])), None, "by several writers, a little out of order");
     }
 
-    /// The consumer comes to any cut between the two, sooner or later.
+    /// The consumer follows the producer, so sooner or later it passes any split key between the two.
     #[test]
     fn queues_are_not_cut() {
         for length in [1, 10, 40, 64, 100, 128, 200, 100_000] {

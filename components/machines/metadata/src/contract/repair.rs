@@ -1,27 +1,30 @@
-//! The record of a rebuild, and how the repair of a damaged store stands (H5).
+//! The durable record and the status of the repair of a damaged store (H5).
+//!
+//! A damaged store is either *drained* (its replicas move to other stores) or *rebuilt* (its server sets the data
+//! aside, and joins as a new store). A rebuild needs the *permit*, which only one server of the cluster has at a time.
 
 use std::time::Duration;
 
 use proto::coordinator::Damage;
 use types::StoreId;
 
-/// Most characters of a cause that the coordinator keeps.
+/// The most characters that the coordinator keeps of each text in a report of damage.
 const MAX_CAUSE_CHARS: usize = 512;
 
-/// What is durable of a rebuild or a drain.
+/// The durable record of a rebuild or a drain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RebuildRecord {
     /// The damaged store.
     pub store: StoreId,
-    /// How far the rebuild is.
+    /// The stage that the rebuild has reached.
     pub stage: RebuildStage,
-    /// When it came so far, in milliseconds since the Unix epoch.
+    /// When the rebuild reached this stage, in milliseconds since the Unix epoch.
     pub since_unix_ms: u64,
-    /// Whether a person has ordered it.
+    /// Whether a person has ordered the rebuild with `raftyard ctl store rebuild`.
     pub is_ordered: bool,
     /// The new store of the same server, once that store has reported.
     pub successor: Option<StoreId>,
-    /// What was wrong.
+    /// The damage that the store has reported.
     pub damage: Damage,
 }
 
@@ -31,14 +34,14 @@ impl RebuildRecord {
     }
 }
 
-/// How far a rebuild is. The numbers are those on disk.
+/// The stages of a rebuild. The numbers are stored on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RebuildStage {
-    /// It has no permit: the store is drained, or a person's order waits.
+    /// The store has no permit: it is being drained, or a person's order still waits.
     Waiting = 0,
-    /// It has the cluster's one permit.
+    /// The store has the cluster's only permit.
     Permitted = 1,
-    /// The store is gone, or it has given the permit back.
+    /// The damaged store is gone, or has given the permit back.
     Ended = 2,
 }
 
@@ -47,26 +50,26 @@ pub enum RebuildStage {
 pub enum RepairChange {
     /// The damaged store leaves, because other stores can take its replicas.
     Drain(Damage),
-    /// It gets the permit, if no other store has it.
+    /// The damaged store gets the permit, if no other store has it.
     Permit(Damage),
-    /// Its server has joined as this new store, so it leaves.
+    /// The damaged store's server has joined as the named new store, so the damaged store leaves.
     Succeed(StoreId),
-    /// It is gone or sound again, so its order and its permit end.
+    /// The damaged store is gone, or reports no damage any more. So its order and its permit end.
     End,
 }
 
-/// How the repair of a store stands, for people.
+/// The state of a store's repair, as `raftyard ctl` shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RepairStatus {
-    /// What is or was wrong.
+    /// The damage that the store has or had.
     pub damage: Damage,
-    /// `draining`, `scrubbing`, `rebuilding`, `waiting`, `needs-operator`, `rebuilt` or `drained`.
+    /// The state: `draining`, `scrubbing`, `rebuilding`, `waiting`, `needs-operator`, `rebuilt` or `drained`.
     pub state: &'static str,
-    /// One sentence, with the next step.
+    /// One sentence that explains the state, and names the next step.
     pub detail: String,
 }
 
-/// The damage with texts of a bounded length.
+/// Returns a copy of the damage whose texts are cut to `MAX_CAUSE_CHARS`.
 pub(crate) fn bounded(Damage { kind, cause }: &Damage) -> Damage {
     let cut = |text: &str| text.chars().take(MAX_CAUSE_CHARS).collect();
     Damage { kind: cut(kind), cause: cut(cause) }

@@ -1,9 +1,17 @@
-//! What becomes of a damaged store (H5). Heartbeats go in; their answers and changes of records come out.
+//! Decides how the cluster replaces a store that has reported damaged files (H5). Store heartbeats go in. The answers
+//! to them, and changes of the coordinator's records, come out.
 //!
-//! Only orders, drains and the permit are durable. A new leadership learns the damage from heartbeats, and asks for new
-//! scrubs.
+//! For example, store 3 of three stores reports a bad checksum. No spare store exists, so the coordinator cannot
+//! *drain* store 3, that is, move its replicas to other stores. Store 3 must be *rebuilt*: its server sets the data
+//! aside, and joins as a new, empty store. First the coordinator asks stores 1 and 2 for a *scrub* (a check of all
+//! their files), and for a *proof* that each region has a quorum without store 3. Then store 3 gets the *permit* to
+//! rebuild, which only one server of the cluster can have at a time. Without these checks, a rebuild could discard a
+//! replica that a region needs for its quorum, or the last readable copy of some keys.
 //!
-//! Reading order: this file, `step` (the decision), `quorums` (its evidence).
+//! Some cases wait for an *order*: a person runs `raftyard ctl store rebuild`. Only orders, drains and the permit are
+//! durable. A new leader of the coordinator learns the damage from heartbeats, and asks for new scrubs.
+//!
+//! Read this file first, then `step` (the decision), and then `quorums` (the evidence for the decision).
 
 mod quorums;
 mod step;
@@ -23,13 +31,14 @@ use crate::contract::request::Moment;
 use crate::contract::store_info::DISCONNECTED_AFTER;
 use crate::records::meta::Meta;
 
-/// A server rebuilds its store only once in this time without an order: its disk is probably failing.
+/// The least time between two automatic rebuilds of one server. A second damage within this time needs a person's
+/// order, because the disk is probably failing.
 pub(crate) const BRAKE: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// People are told of a rebuild or a drain for so long after its end.
+/// How long the status of a store still shows a rebuild or a drain after its end.
 const NOTICE: Duration = Duration::from_secs(24 * 3600);
 
-/// The rest of the coordinator's state.
+/// The time, and the other parts of the coordinator's state that the decisions about repairs read.
 #[derive(Clone, Copy)]
 pub(crate) struct Facts<'a> {
     pub(crate) at: Moment,
@@ -39,35 +48,40 @@ pub(crate) struct Facts<'a> {
 }
 
 impl Facts<'_> {
-    /// Whether a store was removed, and its replicas have moved. After a ban its data may hold lost writes (U3).
+    /// Returns whether a store was removed and all its replicas have moved, so that its old data can be deleted. This
+    /// is never true of a store that an unsafe recovery has banned: its data may hold writes that the cluster has lost
+    /// (U3).
     fn is_replaced(&self, store: StoreId) -> bool {
         let is_removed = self.meta.stores.get(&store).is_some_and(|record| !record.is_live() && !record.is_banned());
         is_removed && self.placement.is_vacant(store) && self.placement.table().is_complete()
     }
 
+    /// Returns whether a rebuild can be ended now, because its old store is replaced, banned or unknown.
     fn is_over(&self, rebuild: &RebuildRecord) -> bool {
         let is_banned = self.meta.stores.get(&rebuild.store).is_none_or(|record| record.is_banned());
         rebuild.stage != RebuildStage::Ended && (is_banned || self.is_replaced(rebuild.store))
     }
 }
 
-/// A damaged store, by its last heartbeat.
+/// The state of one damaged store, as of its last heartbeat.
 #[derive(Debug)]
 struct Case {
     damage: Damage,
-    /// `None` if the store only reports.
+    /// What the store's server says about itself. `None` if the store cannot rebuild itself, and only reports its
+    /// damage.
     server: Option<Server>,
-    /// Whether its disk can hold its data twice.
+    /// Whether the store's disk has room for the old data and for a new copy of them.
     has_room: bool,
-    /// When this leadership first heard of the damage.
+    /// When this leader of the coordinator first heard of the damage.
     since: Instant,
+    /// When the store's last heartbeat came.
     heard: Instant,
-    /// When it was last told to rebuild, or else `since`.
+    /// When the store was last told to rebuild. Equal to `since` if it was never told.
     told: Instant,
     step: Step,
 }
 
-/// The damaged stores, and what the other stores have proved.
+/// The damaged stores, and the latest proofs of all stores. This state is only in memory.
 #[derive(Debug, Default)]
 pub(crate) struct Repairs {
     cases: BTreeMap<StoreId, Case>,
@@ -75,7 +89,8 @@ pub(crate) struct Repairs {
 }
 
 impl Repairs {
-    /// Takes a store's heartbeat. Gives its answer, and pushes the changes that are due.
+    /// Handles the part of a store heartbeat that is about damage. Returns that part of the answer, and pushes the
+    /// changes of records that are due to `changes`.
     pub(crate) fn hear(
         &mut self,
         facts: Facts<'_>,
@@ -128,17 +143,20 @@ impl Repairs {
         self.cases.contains_key(&store)
     }
 
-    /// Whether a store has not begun its rebuild, cannot begin it, and has the permit for which another one waits.
+    /// Returns whether a store has the permit but cannot begin its rebuild, while another damaged store waits for the
+    /// permit. Such a store must give the permit back.
     fn blocks_another(&self, store: StoreId) -> bool {
         let is_stuck = |case: &Case| {
-            // A store that has begun sends no further heartbeat.
+            // A store that has begun its rebuild sends no further heartbeat. So a store that still reports long after
+            // it was told to rebuild has not begun.
             case.heard.since(case.told) > DISCONNECTED_AFTER
                 && matches!(case.step, Step::NeedsOrder(_) | Step::NoQuorum(_))
         };
         self.cases.get(&store).is_some_and(is_stuck) && self.cases.values().any(|case| case.step == Step::Behind(store))
     }
 
-    /// The question to all stores, while a damaged store waits for their replies.
+    /// Returns the request for a scrub and a proof, which goes to all stores in the answers to their heartbeats. `None`
+    /// if no damaged store waits for proofs.
     fn inquiry(&self, term: Term, now: Instant) -> Option<Inquiry> {
         let waiting = self.cases.values().filter(|case| case.step.needs_proofs() && !case.is_silent(now));
         let mut within = now.since(waiting.map(|case| case.since).max()?);
@@ -148,7 +166,7 @@ impl Repairs {
         Some(Inquiry { term: term.0, asked_at: now.0, scrub_within_ms: within.as_millis() as u64 })
     }
 
-    /// How the repair of a store stands, or how it has lately ended.
+    /// Returns the state of a store's repair for `raftyard ctl`, or the outcome of a repair that has lately ended.
     pub(crate) fn status(&self, facts: Facts<'_>, store: StoreId) -> Option<RepairStatus> {
         let status = |damage: &Damage, state, detail| Some(RepairStatus { damage: damage.clone(), state, detail });
         let rebuild = if facts.meta.live_store(store).is_ok() { facts.meta.rebuilds.get(&store) } else { None };
@@ -184,7 +202,7 @@ impl Case {
     }
 }
 
-/// Whether a new store on the same disk would get all replicas, while the old data stay.
+/// Returns whether the store's disk has room for a new store with all replicas, while the old data stay on that disk.
 fn has_room(facts: Facts<'_>, stats: &StoreStats) -> bool {
     let Some(mut store) = facts.placement.cluster().store(stats.store_id.into()).cloned() else { return false };
     let load = store.load.get_or_insert_default();

@@ -1,4 +1,9 @@
-//! Whether each region can do without a damaged store: the stores' proofs, and the check of the quorums.
+//! Checks that each region has a quorum without a damaged store, before that store may discard its data (H5).
+//!
+//! The coordinator sends an *inquiry* in its answers to store heartbeats. Each store then *scrubs* (verifies the
+//! checksums of all its files), and replies with a *proof*: when its last clean scrub began, and which members are up
+//! to date in each region that it leads. A replica is *whole* if its store has passed such a scrub and reports no
+//! damage.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,20 +15,25 @@ use types::{Instant, RegionId, StoreId, Term, planted};
 use super::step::Step;
 use super::{Facts, Repairs};
 
-/// A proof counts for so long after its inquiry has left the coordinator.
+/// How long a proof is valid, counted from the moment at which its inquiry left the coordinator.
 const FRESH: Duration = Duration::from_secs(5);
 
-/// A store's last proof. All of it was found after `asked`.
+/// The latest proof of one store. The store has observed all of this after the time `asked`.
 #[derive(Debug)]
 pub(super) struct Evidence {
+    /// When the inquiry left the coordinator.
     asked: Instant,
+    /// The time since the start of the store's last scrub that found no damage.
     scrubbed_ago: Option<Duration>,
+    /// The regions whose replica on this store cannot be read, or differs from the leader's replica.
     unsound: BTreeSet<RegionId>,
+    /// For each region that the store leads, the stores whose members answer and have the committed log.
     quorums: BTreeMap<RegionId, Quorum>,
 }
 
 impl Evidence {
-    /// `None` for the reply to another leadership, whose times mean nothing here.
+    /// Converts a proof. Returns `None` if the proof replies to another leader of the coordinator, because the times in
+    /// it are from that leader's monotonic clock.
     pub(super) fn of(proof: Proof, term: Term, now: Instant) -> Option<Self> {
         let inquiry = proof.inquiry.filter(|inquiry| inquiry.term == term.0 && inquiry.asked_at <= now.0)?;
         Some(Self {
@@ -38,20 +48,22 @@ impl Evidence {
         now.since(self.asked) <= FRESH
     }
 
+    /// Returns whether the store's clean scrub began after the coordinator heard of the damage.
     fn is_scrubbed_since(&self, damage: Instant) -> bool {
         let is_late_enough = |ago| damage <= self.asked && ago <= self.asked.since(damage);
         self.scrubbed_ago.is_some_and(|ago| is_late_enough(ago) || planted!("permit-without-scrub"))
     }
 }
 
-/// The regions of a store, and the system region, which the new store needs to join.
+/// Returns the regions with a replica on a store, and the system region. The system region holds the coordinator's
+/// records, so the new store cannot join without it.
 fn regions_of(facts: Facts<'_>, store: StoreId) -> impl Iterator<Item = &RegionReport> {
     let cluster = facts.placement.cluster();
     cluster.system().into_iter().chain(cluster.regions_on(store).filter_map(|region| cluster.region(region)))
 }
 
 impl Repairs {
-    /// Checks that the regions have quorums of connected stores without this one. That needs no proofs.
+    /// Checks that each region of `store` has a quorum on other stores that are connected. This check needs no proofs.
     pub(super) fn check_connected(&self, facts: Facts<'_>, store: StoreId) -> Result<(), Step> {
         let cluster = facts.placement.cluster();
         // A region that has not reported may have any members.
@@ -65,8 +77,11 @@ impl Repairs {
         regions_of(facts, store).find(is_needy).map_or(Ok(()), |region| Err(Step::NoQuorum(region.id())))
     }
 
-    /// Checks that each region has lately proved a quorum of whole replicas without this store, in both halves of a
-    /// joint configuration. After an order other damaged stores count too, but not as leaders, which send the copies.
+    /// Checks that recent proofs show, for each region of `store`, a quorum of whole replicas on other stores. A joint
+    /// configuration needs such a quorum in both halves.
+    ///
+    /// If a person has ordered the rebuild, replicas on other damaged stores count for the quorum too. The leader must
+    /// still be whole, because it sends the snapshots to the new store.
     pub(super) fn check_quorums(
         &self,
         facts: Facts<'_>,
@@ -102,7 +117,8 @@ impl Repairs {
     }
 }
 
-/// Whether a region's operator has counted on the damaged store for another membership.
+/// Returns whether a running operator changes the region's members. That operator was planned with the damaged store,
+/// so the next membership may need that store for its quorum.
 fn changes_members(facts: Facts<'_>, region: RegionId) -> bool {
     use placement::Step::{Split, TransferLeader};
     let operator = facts.placement.operator(region);

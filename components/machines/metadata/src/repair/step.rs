@@ -1,4 +1,9 @@
-//! The next step in the repair of one damaged store.
+//! Chooses the next step in the repair of one damaged store (H5).
+//!
+//! If other stores can take its replicas, the store is *drained*. Otherwise it is *rebuilt*: its server sets the data
+//! aside, and joins as a new store. A rebuild needs the cluster's single *permit*, and *proofs* from the other stores
+//! that each region has a quorum without the damaged store. In doubtful cases it also needs an *order* from a person
+//! (`raftyard ctl store rebuild`).
 
 use placement::Obstacle;
 use proto::coordinator::{Damage, Server};
@@ -7,34 +12,34 @@ use types::{RegionId, StoreId, level, planted};
 use super::{BRAKE, Case, Facts, Repairs};
 use crate::contract::repair::RepairChange;
 
-/// What happens next, or why nothing does.
+/// The next action for a damaged store, or the reason why its repair waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// The store is embedded, or cannot move its files.
+    /// The store cannot rebuild itself, because it is embedded or cannot move its files.
     OnlyReports,
-    /// The cluster lacks the level.
+    /// The cluster's level (its cluster version, which gates features) is too low for rebuilds.
     NeedsUpgrade,
-    /// Only a person may begin the rebuild, for this reason.
+    /// Only a person may begin the rebuild. The text gives the reason.
     NeedsOrder(String),
-    /// Other stores can take its replicas.
+    /// Other stores can take the damaged store's replicas, so the drain begins now.
     Drain,
-    /// They do.
+    /// The replicas are moving to other stores.
     Draining,
-    /// The new store would get no replica.
+    /// Scheduling is halted, so the new store would get no replica.
     Halted,
-    /// This store has the permit.
+    /// The rebuild waits for the named store, which has the permit.
     Behind(StoreId),
-    /// Not all regions have reported.
+    /// Some regions have not reported yet, so their members are unknown.
     Unheard,
-    /// Too few of a region's other voters are connected.
+    /// Too few of the named region's other voters are connected.
     NoQuorum(RegionId),
-    /// This store has not read its data since the damage.
+    /// The named store has not finished a scrub (a check of all its files) that began after the damage was reported.
     Scrubbing(StoreId),
-    /// A region has not proved its quorum lately.
+    /// No recent proof shows a quorum for the named region.
     Unconfirmed(RegionId),
-    /// It may have the permit.
+    /// All checks have passed, so the coordinator now writes the permit for the damaged store.
     Permit,
-    /// It has the permit, and sets its data aside now.
+    /// The permit is durable, and the damaged store is told to set its data aside now.
     Rebuild,
 }
 
@@ -56,7 +61,8 @@ impl Repairs {
         if let Some(holder) = holder.filter(|_| !planted!("two-permits")) {
             return Step::Behind(holder.store);
         }
-        // Also with the permit: a store that hears of it late may be needed by then.
+        // The check also runs when the store has the permit already. The store may hear of its permit late, and a
+        // region may need the store by then.
         match self.check_quorums(facts, store, case.since, is_ordered) {
             Err(step) => step,
             Ok(()) if meta.is_permitted(store) => Step::Rebuild,
@@ -64,7 +70,8 @@ impl Repairs {
         }
     }
 
-    /// The drain, or why the rebuild waits for a person.
+    /// Returns the step for a store whose rebuild no person has ordered: a drain, or the reason why an order is needed.
+    /// Returns `None` if the rebuild may go on automatically.
     fn without_order(&self, facts: Facts<'_>, store: StoreId, case: &Case, server: &Server) -> Option<Step> {
         let Facts { at, meta, placement, .. } = facts;
         let needs_order = |reason: &str| Some(Step::NeedsOrder(reason.to_owned()));
@@ -79,7 +86,8 @@ impl Repairs {
             return needs_order("it may hold the last copy of lost writes: copy its directory first");
         }
         if record.is_leaving() {
-            // Labels or space may keep the spare stores from its replicas.
+            // Labels or a lack of space may keep the spare stores from taking the replicas. Such a drain never ends, so
+            // the store is rebuilt instead.
             let drain = placement.drain(at.now, store);
             let finds_no_store = |obstacle| matches!(obstacle, Obstacle::NoStore(_)) && obstacle.needs_people();
             if !drain.is_stalled() || !drain.main_obstacle().is_some_and(finds_no_store) {
@@ -100,8 +108,10 @@ impl Repairs {
         None
     }
 
+    /// Returns whether enough other stores are up and undamaged to take all replicas of `store`.
     fn has_spare(&self, facts: Facts<'_>, store: StoreId) -> bool {
-        // A new leadership takes each store for connected, so a spare one must have reported.
+        // A new leader of the coordinator assumes at first that each store is connected. So wait until each of the
+        // other stores has reported, or counts as disconnected.
         let mut stores = facts.placement.cluster().stores();
         let knows_all =
             stores.all(|other| other.id == store || other.load.is_some() || !other.is_connected(facts.at.now));
@@ -111,7 +121,8 @@ impl Repairs {
             && facts.meta.check_others_suffice(facts.placement, facts.at.now, store).is_ok()
     }
 
-    /// The damage of a store whose rebuild a person may order now, or the refusal.
+    /// Checks that a person may order the rebuild of a store now. Returns the store's damage, or the text of the
+    /// refusal.
     pub(crate) fn check_order(&self, facts: Facts<'_>, store: StoreId) -> Result<Damage, String> {
         let refuse = |step: Step| format!("store {store} cannot be rebuilt now: {}", step.detail(store));
         let Some(case) = self.cases.get(&store) else {
