@@ -1,4 +1,4 @@
-//! What may be tuned about the coordinator.
+//! The settings of the coordinator.
 
 use bytes::Bytes;
 use mvcc::key::encode;
@@ -9,48 +9,49 @@ use types::{Capacities, ClusterId, ClusterKind, limits};
 use crate::contract::error::CoordinatorError;
 use crate::contract::kind::check_borders;
 
-/// Most regions that a cluster can be born with; their records are one write.
+/// The most regions of a new cluster. The bound is needed because their records go into one write.
 pub const MAX_INITIAL_REGIONS: usize = 16 << 10;
 
-/// Most bytes of split keys, for the same reason.
+/// The most bytes of all split keys of a new cluster, which go into the same write.
 pub const MAX_SPLIT_KEY_BYTES: usize = 1 << 20;
 
-/// Which new stores a hosted coordinator takes (C8).
+/// Which new stores a coordinator admits, if it is hosted inside the stores (C8).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
     /// Servers, with ids that the coordinator has allocated.
     Servers,
     /// Embedded members. They choose their ids, and need neither an address nor a version.
     Members,
-    /// None: the cluster is one server with `--single`.
+    /// No new store: the cluster is one server with `--single`.
     Closed,
 }
 
 /// Settings of a coordinator.
 #[derive(Clone, Debug)]
 pub struct CoordinatorConfig {
-    /// The id that a fresh cluster gets; drawn by the caller. An existing cluster keeps its own.
+    /// The id of a new cluster, which the caller draws at random. An existing cluster keeps its own id.
     pub cluster_id: ClusterId,
-    /// The kind that a fresh or open cluster gets (T21). Any other cluster keeps its own.
+    /// The kind (raw or transactional) for a cluster that is new, or whose kind is still open. Any other cluster keeps
+    /// its own kind (T21).
     pub kind: ClusterKind,
-    /// The level of a fresh cluster (C17).
+    /// The level of a new cluster: its cluster version, which gates features (C17).
     pub level: u32,
-    /// On how many stores each region of a fresh cluster lies.
+    /// The number of replicas of each region in a new cluster.
     pub replicas: usize,
-    /// Where a fresh cluster's key space is cut, strictly ascending; one region more than there are keys. The keys are
-    /// borders: [encoded](crate::contract::kind) if the cluster is open or for transactions.
+    /// The keys at which a new cluster is split into regions, strictly ascending. The keys become region borders, so
+    /// they must be [encoded](crate::contract::kind) if the cluster is open or transactional.
     pub split_keys: Vec<Bytes>,
-    /// How many stores must have joined before a fresh cluster is laid out. At least `replicas`.
+    /// How many stores must have joined before the first regions of a new cluster are made. At least `replicas`.
     pub expected_stores: usize,
-    /// How regions are placed, where people have not changed it since. Its number of replicas does not count: that is
-    /// the one which the cluster was made with.
+    /// The settings of placement, as far as people have not changed them at run time. Their number of replicas is
+    /// ignored: the cluster keeps the number with which it was made.
     pub placement: PlacementConfig,
     /// Bounds that only tests change.
     pub capacities: Capacities,
 }
 
 impl CoordinatorConfig {
-    /// A raw cluster with three replicas on three stores, and one region.
+    /// Returns the settings of a raw cluster with one region, and three replicas on three stores.
     pub fn new(cluster_id: ClusterId) -> Self {
         Self {
             cluster_id,
@@ -64,7 +65,7 @@ impl CoordinatorConfig {
         }
     }
 
-    /// Checks what the types cannot.
+    /// Checks the ranges of the values, and that they fit each other.
     ///
     /// # Errors
     /// [`CoordinatorError::Config`] with what is wrong and what would be right.
@@ -103,8 +104,9 @@ impl CoordinatorConfig {
     }
 }
 
-/// Split keys that cut the space of all keys into `regions` parts of about the same width, by the first two bytes.
-/// Fits keys that begin with evenly spread bytes, such as hashes. The keys are [encoded](crate::contract::kind).
+/// Returns split keys that cut the space of all keys into `regions` parts of about the same width, by the first two
+/// bytes. This suits keys that begin with evenly spread bytes, such as hashes. The keys are
+/// [encoded](crate::contract::kind).
 ///
 /// # Panics
 /// When `regions` is zero or above [`MAX_INITIAL_REGIONS`].

@@ -1,4 +1,4 @@
-//! Why the coordinator refused something.
+//! The errors with which the coordinator refuses a request.
 
 use placement::{ConfigError, PlacementError, ReportError, RuleError};
 use types::codec::DecodeError;
@@ -12,13 +12,14 @@ use crate::contract::store_info::DISCONNECTED_AFTER;
 /// will.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CoordinatorError {
-    /// It does not lead, or has not loaded its state yet. Clients know these words.
+    /// The coordinator does not lead, or has not loaded its state yet. Clients recognise the words "not leader" in the
+    /// text.
     #[error("not leader: the coordinator does not lead or is still loading, try again or ask another one")]
     NotLeader,
     /// A queue is full.
     #[error("coordinator is busy: {queue} is full; try again later")]
     Busy {
-        /// Which bound was met.
+        /// The name of the full queue.
         queue: &'static str,
     },
     /// The change was not written.
@@ -27,7 +28,7 @@ pub enum CoordinatorError {
     /// The change may or may not have been written.
     #[error("outcome unknown: the coordinator stopped leading before the change was known to be written")]
     Undetermined,
-    /// Its own records cannot be read. Fatal.
+    /// The coordinator's records cannot be read, or are out of date. This error is fatal.
     #[error(
         "the coordinator cannot go on: {cause}; use a newer build, or make it anew from its stores in an empty directory, by \
          --recover-from, and keep this directory until that serves"
@@ -45,20 +46,20 @@ pub enum CoordinatorError {
     /// A batch of timestamps or ids has an impossible size.
     #[error("{count} {what} were asked for: ask for 1 to {limit}")]
     Count {
-        /// Timestamps or ids.
+        /// What was asked for, such as "timestamps" or "ids".
         what: &'static str,
         /// How many were asked for.
         count: u32,
         /// The most that one request may ask for.
         limit: u32,
     },
-    /// The numbers are used up.
+    /// The timestamps or the ids are used up.
     #[error("no {what} are left: the cluster must be replaced")]
     Exhausted {
-        /// Timestamps or ids.
+        /// Either "timestamps" or "ids".
         what: &'static str,
     },
-    /// No such store.
+    /// No store with this id has registered.
     #[error("invalid store ID {store}, not found: register it first")]
     StoreNotFound {
         /// The store.
@@ -70,7 +71,7 @@ pub enum CoordinatorError {
         /// The store.
         store: StoreId,
     },
-    /// A recovery has gone on without the store (U11).
+    /// An unsafe recovery has gone on without the store, and has banned it for good (U11).
     #[error(
         "store {store} {}: keep its data if they may hold lost writes, and start an empty store",
         types::error::WAS_BANNED
@@ -102,18 +103,18 @@ pub enum CoordinatorError {
         /// The store with this address.
         holder: StoreId,
     },
-    /// The system region has no space for a new record (C1).
+    /// The system region, which holds the coordinator's records, has no space for a new one (C1).
     #[error("the coordinator's records would have {bytes} bytes, and the limit is {limit}: remove rules or barriers")]
     RecordsFull {
-        /// Their size with the new record.
+        /// The size of all records, including the new one.
         bytes: usize,
-        /// Their largest size.
+        /// The largest allowed size of all records.
         limit: usize,
     },
-    /// The coordinator was not sealed.
+    /// The coordinator cannot move from its own process into the stores now.
     #[error("the coordinator cannot move into the stores: {reason}")]
     CannotMoveIn {
-        /// What is wrong, and the way out.
+        /// What is wrong, and what to do about it.
         reason: String,
     },
     /// The description of a store is wrong.
@@ -129,12 +130,12 @@ pub enum CoordinatorError {
     IncompatibleVersion {
         /// The store.
         store: StoreId,
-        /// Its version.
+        /// The store's version.
         version: String,
         /// The oldest version in the cluster.
         cluster: String,
     },
-    /// The disk behind a store id is another than before (D14).
+    /// The store id belongs to another disk. A random instance id identifies each disk (D14).
     #[error(
         "store {store} has joined with instance {known}, this is instance {instance}: \
          a disk that was emptied must join under a new store id"
@@ -142,12 +143,12 @@ pub enum CoordinatorError {
     InstanceMismatch {
         /// The store.
         store: StoreId,
-        /// The instance that joined.
+        /// The instance id with which the store has joined.
         known: InstanceId,
-        /// The instance that asks.
+        /// The instance id in this request.
         instance: InstanceId,
     },
-    /// The store says that it is fresh although it has bootstrapped (D14).
+    /// The store asks for its first regions although it has bootstrapped before, so its disk was emptied (D14).
     #[error("store {store} has bootstrapped before: a disk that was emptied must join under a new store id")]
     StoreBootstrapped {
         /// The store.
@@ -162,12 +163,12 @@ pub enum CoordinatorError {
     TooFewStores {
         /// The store.
         store: StoreId,
-        /// How many can have replicas, this one included.
+        /// How many stores can hold replicas, including this one.
         up: usize,
-        /// On how many stores each region lies.
+        /// The number of replicas of each region.
         replicas: usize,
     },
-    /// Too few stores would be left for the replicas of a rule.
+    /// Too few stores would be left for the replicas that a placement rule asks for.
     #[error(
         "store {store} cannot leave: the cluster has {up} stores, and rule {rule:?} asks for {replicas} replicas; add a store \
          or change the rule first, or, if its disk is lost, use `raftyard ctl store remove {store} --lost`"
@@ -175,11 +176,11 @@ pub enum CoordinatorError {
     TooFewStoresForRule {
         /// The store.
         store: StoreId,
-        /// How many can have replicas, this one included.
+        /// How many stores can hold replicas, including this one.
         up: usize,
         /// The rule's id.
         rule: String,
-        /// On how many stores each region of the rule lies.
+        /// The number of replicas of each region under the rule.
         replicas: usize,
     },
     /// No store would be left to lead regions.
@@ -191,16 +192,16 @@ pub enum CoordinatorError {
         /// The store that was to be evicted or removed.
         store: StoreId,
     },
-    /// No such rule.
+    /// No placement rule has this id.
     #[error("there is no rule {id:?}: `raftyard ctl rule show` lists the rules")]
     RuleNotFound {
-        /// What was asked for.
+        /// The id in the request.
         id: String,
     },
-    /// A rule was refused.
+    /// A placement rule was refused.
     #[error(transparent)]
     Rule(#[from] RuleError),
-    /// A store that was said to be lost has reported lately.
+    /// A person has declared a store lost, but the store has reported lately.
     #[error(
         "store {store} is not lost: it has been silent for less than {} seconds; stop it and wait, or drain it with `raftyard \
          ctl store remove {store}`",
@@ -210,7 +211,7 @@ pub enum CoordinatorError {
         /// The store.
         store: StoreId,
     },
-    /// Regions have no quorum without a store that was said to be lost.
+    /// A person has declared a store lost, but some regions have no quorum without it.
     #[error(
         "store {store} cannot be given up: {regions} regions, such as region {first}, have no quorum without it and might \
          never serve again; start their other stores first, and keep all data directories"
@@ -218,12 +219,12 @@ pub enum CoordinatorError {
     StoreNeeded {
         /// The store.
         store: StoreId,
-        /// How many regions need it.
+        /// How many regions need the store.
         regions: usize,
-        /// The first of them by key.
+        /// The first of these regions in the order of the keys.
         first: RegionId,
     },
-    /// Regions that may need a store which was said to be lost have not reported.
+    /// A person has declared a store lost, but some regions have not reported, and may need the store.
     #[error(
         "store {store} cannot be given up yet: some regions have not reported, and may need it; try again when `raftyard ctl \
          region` shows a leader for all keys"
@@ -232,24 +233,24 @@ pub enum CoordinatorError {
         /// The store.
         store: StoreId,
     },
-    /// The cluster has a layout already.
+    /// The cluster has its first regions already.
     #[error("the cluster is bootstrapped already")]
     AlreadyBootstrapped,
-    /// The cluster has no layout yet.
+    /// The cluster has no regions yet, because too few stores have joined.
     #[error("the cluster is not bootstrapped: {joined} of {expected} stores have joined")]
     NotBootstrapped {
         /// How many stores have joined.
         joined: usize,
-        /// How many it waits for.
+        /// How many stores the coordinator waits for.
         expected: usize,
     },
-    /// A store tried to lay the cluster out itself.
+    /// A store has tried to create the cluster's first region itself.
     #[error("this coordinator lays the cluster out itself, once {expected} stores have joined: ask it for the layout")]
     BootstrapByStore {
-        /// How many stores it waits for.
+        /// How many stores the coordinator waits for.
         expected: usize,
     },
-    /// A region heartbeat is older than what is known.
+    /// A region heartbeat is older than what the coordinator knows.
     #[error(
         "report of region {region} is stale: {what} {reported} is behind {known} of region {holder}; \
          a newer leader has reported"
@@ -259,11 +260,11 @@ pub enum CoordinatorError {
         region: RegionId,
         /// The region that is newer: the same one, or one that overlaps it.
         holder: RegionId,
-        /// The term, conf_ver or version.
+        /// The name of the stale number: term, conf_ver or version.
         what: &'static str,
-        /// What was reported.
+        /// The number in the heartbeat.
         reported: u64,
-        /// What is known.
+        /// The number that the coordinator knows.
         known: u64,
     },
     /// Two leaders of one term were reported.
@@ -285,7 +286,7 @@ pub enum CoordinatorError {
     /// The known regions do not hold every key that was asked for.
     #[error("the known regions do not cover the whole of the key ranges: try again after the next heartbeats")]
     RangeNotCovered,
-    /// A key range or a number of ranges is impossible.
+    /// The request is invalid, for example because of its key ranges or its size.
     #[error("invalid request: {reason}")]
     Invalid {
         /// What is wrong, and what would be right.
@@ -294,20 +295,20 @@ pub enum CoordinatorError {
     /// A safe point would go back.
     #[error("safe point {target} is behind {current}: safe points only advance")]
     SafePointBehind {
-        /// What was asked for.
+        /// The requested safe point.
         target: Timestamp,
         /// The present safe point.
         current: Timestamp,
     },
-    /// A safe point would pass the timestamps, and so abort all new transactions (T18).
+    /// A safe point would lie in the future of the TSO, and so would abort all new transactions (T18).
     #[error("safe point {target} lies in the future, the present is {present}: give a timestamp of this coordinator")]
     SafePointAhead {
-        /// What was asked for.
+        /// The requested safe point.
         target: Timestamp,
         /// The present timestamp.
         present: Timestamp,
     },
-    /// A store or a border does not fit the kind of the cluster (T21).
+    /// A store or a region border does not fit the cluster's kind, which is raw or transactional (T21).
     #[error("the cluster is of kind {kind}; {reason}")]
     WrongKind {
         /// The cluster's kind.
@@ -318,7 +319,7 @@ pub enum CoordinatorError {
     /// A setting was refused.
     #[error(transparent)]
     Setting(#[from] ConfigError),
-    /// No region may split now.
+    /// No region may split, because scheduling is halted.
     #[error("regions do not split while schedule.halt-scheduling is set: clear it")]
     SplitHalted,
     /// An operator was refused.
@@ -327,7 +328,7 @@ pub enum CoordinatorError {
 }
 
 impl CoordinatorError {
-    /// The error for a report or descriptor of `region` that the table of regions refuses.
+    /// Converts the error with which the table of regions has refused a report or descriptor of `region`.
     pub(crate) fn of_report(region: RegionId, error: ReportError) -> Self {
         match error {
             ReportError::Invalid(reason) => Self::InvalidRegion { region, reason },
@@ -338,7 +339,7 @@ impl CoordinatorError {
         }
     }
 
-    /// The error's stable code.
+    /// Returns the error's stable code.
     pub const fn code(&self) -> ErrorCode {
         ErrorCode(match self {
             Self::NotLeader => "RY-COORDINATOR-001",
@@ -385,7 +386,7 @@ impl CoordinatorError {
         })
     }
 
-    /// Whether the same request may succeed when it is sent again later.
+    /// Returns whether the same request may succeed when it is sent again later.
     pub const fn is_retryable(&self) -> bool {
         match self {
             Self::NotLeader

@@ -1,4 +1,7 @@
-//! Borders of regions in each kind of cluster (T21).
+//! The borders (start and end keys) that regions may have in each kind of cluster (T21).
+//!
+//! A cluster is raw, transactional, or *open* (not decided yet). An *encoded* key has TiKV's memcomparable form, in
+//! which transactions store their keys. Any other key is *plain*.
 //!
 //! A transactional client decodes each border that the coordinator tells it. With a border that does not decode, the
 //! client never reaches a store, and some clients then report a commit that has written nothing. For a raw client an
@@ -10,18 +13,20 @@ use types::range::HexKey;
 
 use crate::contract::error::CoordinatorError;
 
-/// Whether only a raw cluster can have this border. The empty key is an end of all keys, and no border.
+/// Returns whether a border is a plain key, which only a raw cluster can have. The empty key stands for an end of the
+/// key space, and is allowed in each cluster.
 pub fn is_plain(border: &[u8]) -> bool {
     !border.is_empty() && mvcc::key::decode(border).is_none()
 }
 
-/// The border for a key that people give. A cluster for transactions encodes a plain key. It takes an encoded key as it
-/// is, because answers show borders, and tools send them back.
+/// Returns the border for a key that a person gives. A transactional cluster encodes a plain key. It leaves an encoded
+/// key as it is, because answers show encoded borders, and tools send them back.
 pub fn border(kind: ClusterKind, key: Bytes) -> Bytes {
     if kind == ClusterKind::TXN && is_plain(&key) { mvcc::key::encode(&key) } else { key }
 }
 
-/// Refuses plain borders in a cluster that is open or for transactions. The rows of other layers are not known here.
+/// Refuses plain borders in a cluster that is open or transactional. Clusters of a custom layer are not checked,
+/// because the coordinator does not know their key format.
 pub(crate) fn check_borders<'a>(
     kind: ClusterKind,
     borders: impl IntoIterator<Item = &'a Bytes>,

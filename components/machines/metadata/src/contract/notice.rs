@@ -1,4 +1,4 @@
-//! Changes in scheduling, of the kind and of the time that belong in the log.
+//! The events that the coordinator writes to its log: changes of scheduling, of the cluster's kind, and of its time.
 
 use std::time::Duration;
 
@@ -9,35 +9,35 @@ use types::{ClusterKind, StoreId};
 use crate::contract::pause::Pause;
 use crate::contract::repair::RebuildRecord;
 
-/// A change in scheduling, or of the cluster's kind or time. A new leadership also tells of the pauses, evictions and
-/// rules that it has loaded.
+/// An event for the log. A new leader also logs the pauses, evictions and placement rules that it has loaded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
-    /// A store has become slow, or less so (B7).
+    /// A store has become slow, or is recovering from that (B7).
     Slowness(StoreId, Slowness),
     /// A scheduler is paused.
     Paused(Scheduler, Pause),
     /// A scheduler was resumed, or its pause is over.
     Resumed(Scheduler),
-    /// A store is to lead no region.
+    /// A store is evicted: it must lead no region.
     Evicted(StoreId),
-    /// A store was unevicted or removed.
+    /// A store's eviction has ended, or the evicted store was removed.
     Unevicted(StoreId),
-    /// A rule is new or has changed.
+    /// A placement rule is new or has changed.
     RuleSet(Box<Rule>),
-    /// The rule with this id was removed.
+    /// The placement rule with this id was removed.
     RuleRemoved(String),
-    /// A leaving store cannot be emptied now. Comes at most once a minute for each store.
+    /// A leaving store cannot be emptied now. This is logged at most once a minute for each store.
     Stalled(StoreId, Drain),
-    /// So many regions need a new peer, and no store can take it. Comes at most once a minute for each reason.
+    /// The given number of regions need a new peer, and no store can take it. This is logged at most once a minute for
+    /// each reason.
     Unplaced(u64, Obstacle),
-    /// The rebuild of a damaged store has come so far (H5).
+    /// The repair of a damaged store has reached the stage in this record (H5).
     Rebuild(RebuildRecord),
-    /// All regions of a new cluster have had their voters.
+    /// Each region of a new cluster has had all its voters, so clients get routes now.
     Founded,
-    /// The timestamps are far ahead of the clock, by this time (T17).
+    /// The timestamps are far ahead of the wall clock, by the given time (T17).
     TimestampsAhead(Duration),
-    /// The open cluster has got its kind (T21).
+    /// A cluster whose kind was still open has become raw or transactional (T21).
     KindDecided(ClusterKind),
     /// The configuration asks for another kind than the cluster has.
     KindKept {

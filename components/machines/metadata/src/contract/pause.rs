@@ -1,14 +1,14 @@
 //! The pause of a scheduler.
 //!
-//! A wall clock may jump, so a pause uses none. It runs on the monotonic clock, which means nothing to the next
-//! process. So its record holds the time that remains, and is written again each minute. A pause never ends early: the
-//! time without a coordinator does not count, and a restart adds up to a minute.
+//! A wall clock may jump, so a pause runs on the monotonic clock. But that clock's readings mean nothing to the next
+//! process. So the pause's record holds the time that remains, and is written again each minute. A pause never ends
+//! early: the time without a coordinator does not count, and a restart adds up to a minute.
 
 use std::time::Duration;
 
 use types::Instant;
 
-/// The longest pause with an end.
+/// The longest duration that a pause may be given.
 pub const MAX_PAUSE: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// How often the record of a pause is written again.
@@ -17,18 +17,18 @@ const WRITTEN_EVERY: Duration = Duration::from_secs(60);
 /// How long a scheduler stays paused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pause {
-    /// Until people resume the scheduler.
+    /// The pause lasts until a person resumes the scheduler.
     UntilResumed,
-    /// For this much longer.
+    /// The pause lasts for this further time.
     For(Duration),
 }
 
 /// A pause on the monotonic clock of this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RunningPause {
-    /// `None` until the scheduler is resumed.
+    /// When the pause ends. `None` if it lasts until the scheduler is resumed.
     pub(crate) end: Option<Instant>,
-    /// The moment at which the time in the record remained.
+    /// When the record was written or loaded. The record's remaining time counts from this moment.
     pub(crate) written: Instant,
 }
 
@@ -49,7 +49,7 @@ impl RunningPause {
         self.end.is_some_and(|end| end <= now)
     }
 
-    /// Whether the record must be written again, or deleted.
+    /// Returns whether the record must be written again, or deleted.
     pub(crate) fn is_due(self, now: Instant) -> bool {
         self.is_over(now) || (self.end.is_some() && now.since(self.written) >= WRITTEN_EVERY)
     }

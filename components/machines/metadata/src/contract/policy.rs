@@ -1,13 +1,15 @@
-//! The users and roles, as the coordinator keeps them.
+//! The *policy*: a cluster's users and roles (RBAC), as the coordinator stores them.
 
 use std::fmt;
 
 use bytes::Bytes;
 
-/// Orders the policies of a cluster. A recovery may give a revision again, so the version comes first (J6).
+/// Orders the policies of a cluster. After an unsafe recovery a revision may be given a second time, so the version is
+/// compared first (J6).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PolicyStamp {
-    /// The version of the system region that has made the policy.
+    /// The epoch version of the system region, which holds the coordinator's records, when the policy was made. Each
+    /// unsafe recovery of that region raises the version.
     pub system_version: u64,
     /// The policy's revision; 0 for no policy.
     pub revision: u64,
@@ -16,9 +18,10 @@ pub struct PolicyStamp {
 /// The users and roles (J5).
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct PolicyRecord {
-    /// Its place among the policies.
+    /// The policy's place in the order of all policies.
     pub stamp: PolicyStamp,
-    /// The coordinator does not interpret them. They have secrets, so `Debug` leaves them out.
+    /// The encoded users and roles, which the coordinator does not interpret. They contain secrets, so `Debug` leaves
+    /// them out.
     pub bytes: Bytes,
 }
 

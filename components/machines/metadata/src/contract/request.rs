@@ -1,4 +1,8 @@
-//! What can be asked of the coordinator, and the promise that each request is answered exactly once.
+//! The requests to the coordinator, and the reply types, which guarantee that each request is answered exactly once.
+//!
+//! The *layout* is the set of a cluster's first regions. An *instance* id is a random number that identifies a store's
+//! disk. A cluster's *kind* is raw, transactional, or still *open*. Its *level* is its cluster version, which gates new
+//! features. A *barrier* is a service GC safe point.
 
 use std::time::Duration;
 
@@ -21,109 +25,113 @@ use crate::contract::store_info::StoreDescription;
 /// The time of a request, from both clocks. The caller reads them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Moment {
-    /// By the monotonic clock.
+    /// The time by the monotonic clock.
     pub now: Instant,
-    /// By the wall clock, in milliseconds since the Unix epoch. May stand still, jump and go back.
+    /// The time by the wall clock, in milliseconds since the Unix epoch. It may stand still, jump and go back.
     pub unix_ms: u64,
 }
 
-/// Ids that were given away: `last` and the `count - 1` before it.
+/// A batch of allocated ids: `last` and the `count - 1` ids before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IdBatch {
-    /// The largest.
+    /// The largest id of the batch.
     pub last: u64,
-    /// How many.
+    /// The number of ids.
     pub count: u32,
 }
 
-/// What a store is told when it reports.
+/// The answer to a store heartbeat.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreAnswer {
-    /// Where it is in its life; [`StoreState::Offline`] means that it is being emptied.
+    /// The store's state. [`StoreState::Offline`] means that the store is being emptied.
     pub state: StoreState,
     /// The oldest version in the cluster.
     pub cluster_version: String,
-    /// What the coordinator gave away so far lies within these. To be kept on disk, for the day on which its own is
-    /// lost.
+    /// The upper bounds of all ids and timestamps that were given so far. The store keeps them on disk, so that a new
+    /// coordinator can continue above them if this one's disk is lost.
     pub bounds: Bounds,
-    /// The cluster's level, to be kept on disk too (C17).
+    /// The level that the store must write to its disk, which keeps older programs from starting there (C17).
     pub level: u32,
     /// The level that all stores have on their disks. Features wait for this one.
     pub reached_level: u32,
-    /// What it does for a repair (H5).
+    /// What the store must do for the repair of a damaged store, be it this one or another (H5).
     pub repair: Repair,
 }
 
-/// What a store that asks for its part of the layout is told.
+/// The answer to a store that asks for its part of the layout.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LayoutAnswer {
-    /// The store has joined; others are still missing. Ask again.
+    /// The store has joined, but others are still missing. The store must ask again.
     Waiting {
         /// How many stores have joined.
         joined: usize,
         /// How many are expected.
         expected: usize,
     },
-    /// Bootstrap with these regions, confirm it, then serve. Empty for a store that joined later.
+    /// The store must create these regions, confirm that, and then serve. The list is empty for a store that joined
+    /// after the layout was made.
     Ready {
         /// The regions that have a peer on the store, ordered by start key.
         regions: Vec<RegionDescriptor>,
     },
 }
 
-/// Something that is asked of the coordinator.
+/// A request to the coordinator.
 #[derive(Debug)]
 pub enum Request {
-    /// Give a batch of timestamps; the answer is the largest.
+    /// Allocates a batch of timestamps.
     Timestamps {
-        /// How many, up to [`MAX_TIMESTAMPS`](crate::allocate::timestamp::MAX_TIMESTAMPS).
+        /// The number of timestamps, at most [`MAX_TIMESTAMPS`](crate::allocate::timestamp::MAX_TIMESTAMPS).
         count: u32,
-        /// Told the largest.
+        /// Receives the largest timestamp of the batch.
         reply: Reply<Timestamp>,
     },
-    /// The same for the store that hosts the coordinator. Such a question needs no message, and is no load (B13).
+    /// Like `Timestamps`, for the store that hosts the coordinator. Such a request needs no network message, so
+    /// placement does not count it as load on the coordinator (B13).
     OwnTimestamps {
-        /// How many.
+        /// The number of timestamps.
         count: u32,
-        /// Told the largest.
+        /// Receives the largest timestamp of the batch.
         reply: Reply<Timestamp>,
     },
-    /// Give the safe points. Like timestamps, they come only from a coordinator that serves (T17).
+    /// Reads the GC safe points. Like timestamps, they come only from a coordinator that serves, so they are never
+    /// stale (T17).
     SafePoints {
-        /// Told them.
+        /// Receives the safe points.
         reply: Reply<SafePoints>,
     },
-    /// A store reports.
+    /// A store's heartbeat.
     StoreHeartbeat {
-        /// The store's figures.
+        /// The store's statistics.
         stats: Box<StoreStats>,
-        /// Told what to do.
+        /// Receives the store's state, and what it must do.
         reply: Reply<StoreAnswer>,
     },
-    /// A region's leader reports.
+    /// A heartbeat of a region's leader.
     RegionHeartbeat {
         /// The region's state.
         report: Box<RegionReport>,
-        /// Told what to do once it is taken over.
+        /// Receives the next command for the region, if there is one.
         reply: Reply<Option<RegionCommand>>,
     },
-    /// People want something done to a region. The command goes out at once, and again with the region's heartbeats.
+    /// Starts an operator that a person has asked for. Its command is sent at once, and again in the answers to the
+    /// region's heartbeats.
     Admin {
         /// The region.
         region: RegionId,
-        /// What.
+        /// What the operator must do.
         admin_request: Box<AdminRequest>,
-        /// Told the operator that does it.
+        /// Receives the id of the operator.
         reply: Reply<OperatorId>,
     },
-    /// People want a region's operator to end.
+    /// Cancels a region's operator, at a person's request.
     CancelOperator {
         /// The region.
         region: RegionId,
-        /// Told when it has ended.
+        /// Answered when the operator has ended.
         reply: Reply<()>,
     },
-    /// Something that may have to be written.
+    /// A request that may need a write.
     Change(Change),
 }
 
@@ -133,251 +141,257 @@ impl From<Change> for Request {
     }
 }
 
-/// A request that may have to be written before it is answered.
+/// A request that may change records. It is then answered only after their write.
 #[derive(Debug)]
 pub enum Change {
-    /// Give ids for stores, regions or peers.
+    /// Allocates ids for stores, regions or peers.
     AllocateIds {
-        /// How many, at most 100,000.
+        /// The number of ids, at most 100,000.
         count: u32,
-        /// Told which.
+        /// Receives the ids.
         reply: Reply<IdBatch>,
     },
-    /// A store registers, at each of its starts. Its id was allocated here; its labels replace the known ones, if it
-    /// names any.
+    /// Registers a store, at each of its starts. The store's id must come from this coordinator. If the store names any
+    /// labels, they replace the known ones.
     PutStore {
         /// The store's description.
         store: Box<StoreDescription>,
-        /// The kind that it has or asks for; open for any. An open cluster takes it, and a cluster of another kind
-        /// refuses.
+        /// The kind that the store has or asks for, or `Open` if it accepts any kind. An open cluster takes this kind,
+        /// and a cluster of another kind refuses the store.
         kind: ClusterKind,
-        /// Told the kind of the cluster, when the store is registered.
+        /// Receives the cluster's kind, when the store is registered.
         reply: Reply<ClusterKind>,
     },
-    /// An open cluster takes a kind (T21). Any other cluster keeps its own.
+    /// Gives an open cluster its kind (T21). Any other cluster keeps its own kind.
     DecideKind {
-        /// Raw or txn; open only asks.
+        /// The wanted kind: raw or transactional. `Open` only reads the present kind.
         wish: ClusterKind,
-        /// Told the kind of the cluster afterwards.
+        /// Receives the cluster's kind after the request.
         reply: Reply<ClusterKind>,
     },
-    /// A store leaves for ever. One that holds regions is emptied first, and is gone when it is empty.
+    /// Removes a store for good. A store that holds regions is emptied first, and is gone when it is empty.
     RemoveStore {
         /// The store.
         store: StoreId,
-        /// Told where it is in its life now.
+        /// Receives the store's new state.
         reply: Reply<StoreState>,
     },
-    /// A store's disk is lost for good. The store is gone at once, so its address is free, and its peers are replaced
-    /// as soon as other stores can take them. Refused for a store that reports, and while a region needs the store's
-    /// vote.
+    /// Removes a store whose disk is lost for good. The store is gone at once, so its address is free, and its peers
+    /// are replaced as soon as other stores can take them. The request is refused for a store that still reports, and
+    /// while a region needs the store's vote.
     LoseStore {
         /// The store.
         store: StoreId,
-        /// Told when it is gone.
+        /// Answered when the store is gone.
         reply: Reply<()>,
     },
-    /// A recovery has banned a store (U7). The store is gone at once, however few stores stay. In a transactional
-    /// cluster the first ban of a store also ends all cursors and transactions (U12).
+    /// Removes a store that an unsafe recovery has banned (U7). The store is gone at once, however few stores stay.
+    /// Writes may be lost with it. So in a transactional cluster, the first ban of a store also ends all running
+    /// transactions and the cursors of all watches (U12).
     BanStore {
         /// The store.
         store: StoreId,
-        /// Told when it is gone, also if it was unknown or gone before.
+        /// Answered when the store is gone, also if it was unknown or gone before.
         reply: Reply<()>,
     },
-    /// A store that leaves looks empty: it is gone, if it still leaves and is empty when this is carried out.
+    /// Finishes the removal of a leaving store that looks empty. The store is gone if it is still leaving and empty
+    /// when this change is executed.
     BuryStore {
         /// The store.
         store: StoreId,
-        /// Told where it is in its life now.
+        /// Receives the store's new state.
         reply: Reply<StoreState>,
     },
-    /// A store that leaves and is not gone yet stays.
+    /// Cancels the removal of a store that is leaving and not gone yet.
     RestoreStore {
         /// The store.
         store: StoreId,
-        /// Told when it stays.
+        /// Answered when the store is up again.
         reply: Reply<()>,
     },
-    /// A person lets a damaged store be rebuilt, although the coordinator would not begin that by itself (H5). The
-    /// permit still needs its quorums.
+    /// A person's order to replace a damaged store by a new one on the same server, in a case where the coordinator
+    /// would not begin that by itself (H5). The rebuild still waits until each region has a quorum without the store.
     RebuildStore {
         /// The store.
         store: StoreId,
-        /// Told when the order is durable.
+        /// Answered when the order is durable.
         reply: Reply<()>,
     },
-    /// The repair of a damaged store goes on, if that still fits when this is carried out.
+    /// Takes the next step in the repair of a damaged store, if that step still applies when the change is executed.
     Repair {
         /// The store.
         store: StoreId,
-        /// How.
+        /// The step.
         change: RepairChange,
-        /// Told when it is durable.
+        /// Answered when the step is durable.
         reply: Reply<()>,
     },
-    /// Change how regions are placed. All of it is taken over, or nothing.
+    /// Changes settings of placement: all of the given ones, or none.
     Configure {
-        /// Names and texts, as [`PlacementConfig::set`](placement::PlacementConfig::set) takes them.
+        /// The names and values, as [`PlacementConfig::set`](placement::PlacementConfig::set) takes them.
         settings: Vec<(String, String)>,
-        /// Told when it is in force.
+        /// Answered when the settings are in force.
         reply: Reply<()>,
     },
-    /// A scheduler begins no operator for some time. This replaces an earlier pause of the scheduler.
+    /// Pauses a scheduler, so that it begins no operator. This replaces an earlier pause of the scheduler.
     PauseScheduler {
         /// The scheduler.
         scheduler: Scheduler,
-        /// For how long, from 1 ms to [`MAX_PAUSE`](crate::MAX_PAUSE); `None` until it is resumed.
+        /// The duration, from 1 ms to [`MAX_PAUSE`](crate::MAX_PAUSE). `None` pauses the scheduler until it is resumed.
         duration: Option<Duration>,
-        /// Told when the pause is in force.
+        /// Answered when the pause is in force.
         reply: Reply<()>,
     },
-    /// The pause of a scheduler ends, if it has one.
+    /// Ends the pause of a scheduler, if it has one.
     ResumeScheduler {
         /// The scheduler.
         scheduler: Scheduler,
-        /// Told when the scheduler may work.
+        /// Answered when the scheduler may work again.
         reply: Reply<()>,
     },
-    /// A store gives its leaders away and gets none, as before maintenance. Refused if no other store could lead.
+    /// Evicts the leaders from a store, and keeps new ones away, for example before maintenance. The request is refused
+    /// if no other store could lead.
     EvictStore {
         /// The store.
         store: StoreId,
-        /// Told when the eviction is in force. The leaders move afterwards.
+        /// Answered when the eviction is in force. The leaders move afterwards.
         reply: Reply<()>,
     },
-    /// The eviction of a store ends, if it has one.
+    /// Ends the eviction of a store, if it has one.
     UnevictStore {
         /// The store.
         store: StoreId,
-        /// Told when the store may lead.
+        /// Answered when the store may lead again.
         reply: Reply<()>,
     },
-    /// Adds rules for key ranges, or replaces those with the same ids (B8). All of them are taken over, or none.
+    /// Adds placement rules for key ranges, or replaces those with the same ids (B8). Either all rules are set, or
+    /// none.
     SetRules {
         /// The rules.
         rules: Vec<Rule>,
-        /// Told when they are in force.
+        /// Answered when the rules are in force.
         reply: Reply<()>,
     },
-    /// The keys of a rule follow the `replication` settings again.
+    /// Removes a placement rule. Its keys follow the `replication` settings again.
     RemoveRule {
         /// The rule's id.
         id: String,
-        /// Told when the rule is gone.
+        /// Answered when the rule is gone.
         reply: Reply<()>,
     },
-    /// A region is about to split.
+    /// Allocates the ids for the split of a region.
     AskSplit {
         /// The region, as its leader knows it.
         region: Box<RegionDescriptor>,
-        /// How many new regions it makes.
+        /// How many new regions the split makes.
         count: u32,
-        /// Told the ids of each.
+        /// Receives the ids of each new region and its peers.
         reply: Reply<Vec<NewRegionIds>>,
     },
-    /// A fresh store joins with its disk and asks for its part of the layout; to be asked until it is there. The
-    /// store writes its id and instance down before it asks, so that it can ask again after a crash.
+    /// A new store joins with its disk, and asks for its part of the layout. The store repeats the request until the
+    /// layout exists. It makes its id and instance durable before it asks, so that it can ask again after a crash.
     GetLayout {
-        /// The store, registered before.
+        /// The store, which must be registered.
         store: StoreId,
-        /// Its disk.
+        /// The instance id of the store's disk.
         instance: InstanceId,
-        /// Told the regions, or to wait.
+        /// Receives the regions, or the instruction to wait.
         reply: Reply<LayoutAnswer>,
     },
-    /// A store's bootstrap is durable; it is about to serve (D14).
+    /// A store confirms that its first regions are durable, before it serves. It never gets them a second time (D14).
     ConfirmBootstrap {
         /// The store.
         store: StoreId,
-        /// Its disk.
+        /// The instance id of the store's disk.
         instance: InstanceId,
-        /// Told when it may serve.
+        /// Answered when the store may serve.
         reply: Reply<()>,
     },
-    /// Old versions before this timestamp may be collected. The transaction safe point comes along, and barriers may
-    /// hold both back. A target behind the safe point changes nothing.
+    /// Advances the GC safe point, below which old versions may be collected. The transaction safe point advances with
+    /// it, and barriers may hold both back. A target below the present safe point changes nothing.
     AdvanceGcSafePoint {
-        /// The timestamp; not in the future.
+        /// The wanted safe point, which must not lie in the future.
         target: Timestamp,
-        /// Told the safe point.
+        /// Receives the GC safe point after the request.
         reply: Reply<Timestamp>,
     },
-    /// No transaction that began before this timestamp may read; barriers may hold it back. A target behind the safe
-    /// point changes nothing, and is an error in a raw cluster.
+    /// Advances the transaction safe point: no transaction that began before it may read. Barriers may hold it back. A
+    /// target below the present safe point changes nothing, and is an error in a raw cluster.
     AdvanceTxnSafePoint {
-        /// The timestamp; not in the future.
+        /// The wanted safe point, which must not lie in the future.
         target: Timestamp,
-        /// Told how far it came.
+        /// Receives how far the safe point has moved.
         reply: Reply<TxnAdvance>,
     },
-    /// Sets the history point, or raises it (E15). Does nothing before the cluster has the level for it.
+    /// Sets or raises the history point, which is the GC safe point of the etcd port's keys (E15). Does nothing before
+    /// the cluster has the level for it.
     AdvanceHistory {
-        /// The timestamp.
+        /// The wanted history point.
         target: Timestamp,
-        /// Told when that is durable.
+        /// Answered when the point is durable.
         reply: Reply<()>,
     },
-    /// A compare-and-swap of the cluster's role (M8).
+    /// A compare-and-swap of the cluster's role, which is primary or standby (M8).
     ChangeRole {
         /// The change.
         change: RoleChange,
-        /// Told the role afterwards, also if the change had no effect.
+        /// Receives the role after the request, also if the change had no effect.
         reply: Reply<ClusterRole>,
     },
-    /// The next of two steps that raise the cluster to this program's level, for good (C17). All stores must be
-    /// connected and know the level. For the second step they must have it on their disks.
+    /// Takes the next of the two steps that raise the cluster to this program's level, for good (C17). All stores must
+    /// be connected and support the level. For the second step, they must have the level on their disks.
     FinishUpgrade {
-        /// Told when the level is durable.
+        /// Answered when the level is durable.
         reply: Reply<()>,
     },
-    /// Replaces an older policy (J5). Of two changes of one policy, only the first is newer.
+    /// Replaces the users and roles, if the given policy has a newer stamp (J5). Two concurrent changes of one policy
+    /// have the same stamp, so only the first succeeds.
     SetPolicy {
-        /// The next policy, or a store's copy after a recovery.
+        /// The next policy, or a store's copy of the policy after an unsafe recovery.
         policy: PolicyRecord,
-        /// Told whether it was newer, and is durable.
+        /// Receives true if the policy was newer and is durable now.
         reply: Reply<bool>,
     },
-    /// Sets or moves a barrier. One behind the transaction safe point is set at that point, and holds it there.
+    /// Sets or moves a barrier. A barrier below the transaction safe point is set at that point, and holds it there.
     SetBarrier {
-        /// Its name.
+        /// The barrier's name.
         name: Bytes,
         /// The timestamp that the safe points must not pass.
         at: Timestamp,
-        /// For how long.
+        /// The time until the barrier expires.
         ttl: Duration,
-        /// Told the barrier as it was set.
+        /// Receives the barrier as it was set.
         reply: Reply<Barrier>,
     },
     /// Removes a barrier.
     DeleteBarrier {
-        /// Its name.
+        /// The barrier's name.
         name: Bytes,
-        /// Told the barrier, if there was one.
+        /// Receives the removed barrier, if there was one.
         reply: Reply<Option<Barrier>>,
     },
-    /// The older form of both: a service needs old versions from a timestamp on, for some time. One behind the
-    /// transaction safe point is not taken: compare the answer.
+    /// PD's older request for both setting and removing a barrier: a service needs old versions from a timestamp on,
+    /// for some time. A timestamp below the transaction safe point is ignored, so the caller must check the answer.
     UpdateServiceSafePoint {
-        /// The service.
+        /// The service's name.
         service: Bytes,
-        /// For how long; `i64::MAX` for ever, zero or less to give up.
+        /// The seconds until the safe point expires. `i64::MAX` means never, and zero or less removes the safe point.
         ttl_seconds: i64,
-        /// From which timestamp on.
+        /// The oldest timestamp that the service needs.
         safe_point: Timestamp,
-        /// Told who needs the oldest.
+        /// Receives the service that needs the oldest versions.
         reply: Reply<ServiceAnswer>,
     },
-    /// The single coordinator gives its records to a new system region, and never serves again. All stores must be
-    /// connected, and of a release that can host a coordinator. [`Effect::Sealed`](crate::Effect::Sealed) soon has the
-    /// records.
+    /// Moves a coordinator from its own process into the stores. It gives its records to a new raft group there (the
+    /// system region), and never serves again. All stores must be connected, and of a release that can host a
+    /// coordinator. [`Effect::Sealed`](crate::Effect::Sealed) soon has the records.
     Seal {
-        /// Told when the seal is durable.
+        /// Answered when the decision is durable.
         reply: Reply<()>,
     },
 }
 
-/// An answer on its way; delivered once. Dropped, it becomes [`CoordinatorError::Undetermined`].
+/// An answer that is ready to be delivered, once. If it is dropped, the caller gets [`CoordinatorError::Undetermined`].
 pub struct Answer(Box<dyn FnOnce() + Send>);
 
 impl Answer {
@@ -385,7 +399,7 @@ impl Answer {
         Self(Box::new(deliver))
     }
 
-    /// Gives the answer.
+    /// Delivers the answer to the caller.
     pub fn deliver(self) {
         (self.0)();
     }
@@ -397,7 +411,7 @@ impl std::fmt::Debug for Answer {
     }
 }
 
-/// What a reply is given.
+/// The result that a reply delivers.
 struct Outcome<T>(Result<T, CoordinatorError>);
 
 impl<T> Unanswered for Outcome<T> {
@@ -406,12 +420,12 @@ impl<T> Unanswered for Outcome<T> {
     }
 }
 
-/// Answers one request, exactly once: when it is dropped, as [`CoordinatorError::Undetermined`].
+/// Answers one request, exactly once. If the reply is dropped, the caller gets [`CoordinatorError::Undetermined`].
 #[derive(Debug)]
 pub struct Reply<T>(Responder<Outcome<T>>);
 
 impl<T: Send + 'static> Reply<T> {
-    /// A reply that hands the answer to `deliver`, which must be short and must not block.
+    /// Creates a reply that passes the answer to `deliver`, which must be short and must not block.
     pub fn new(deliver: impl FnOnce(Result<T, CoordinatorError>) + Send + 'static) -> Self {
         Self(Responder::new(move |Outcome(outcome)| deliver(outcome)))
     }
@@ -421,7 +435,7 @@ impl<T: Send + 'static> Reply<T> {
         Answer::new(move || self.0.respond(Outcome(outcome)))
     }
 
-    /// Keeps the outcome back until its write has ended.
+    /// Keeps the outcome back until its write has ended. If the write fails, its error replaces the outcome.
     pub(crate) fn hold(self, outcome: Result<T, CoordinatorError>) -> Held {
         Held(Box::new(move |written| self.answer(written.and(outcome))))
     }

@@ -2,42 +2,45 @@
 //! safe points (T18, T19).
 //!
 //! PD's protocol has two forms of a barrier: a GC barrier, and the older safe point of a service. Both are one record
-//! here.
+//! here. A *hold* is a barrier with a name that a consumer, such as a backup, has chosen.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use types::Timestamp;
 
-/// Most barriers at a time. Each store may have one.
+/// The most barriers at a time. The bound is large because each store may have one.
 pub const MAX_BARRIERS: usize = 16 << 10;
 
-/// Longest name of a barrier, in bytes.
+/// The longest name of a barrier, in bytes.
 pub const MAX_BARRIER_NAME_BYTES: usize = 256;
 
-/// The service that collects. Answers name it if no other service needs old versions.
+/// The name of the service that runs GC. Answers name it if no other service needs old versions.
 pub const COLLECTOR: &[u8] = b"gc_worker";
 
-/// An expired barrier with this name has the cluster's birth (W21). An earlier release stops at a record of a new kind,
-/// and only forgets such a barrier.
+/// The name of an expired barrier that stores the cluster's *birth*: a timestamp just below the cluster's first one,
+/// which tells clusters with the same id apart (W21). The birth has no record type of its own, because an earlier
+/// release stops at an unknown type. Such a release only deletes the expired barrier.
 pub const BIRTH: &[u8] = b"raftyard-birth";
 
-/// Whether a barrier is the hold of a log backup. It stays after its time, as the record of that backup (K17).
+/// Returns whether a barrier is the hold of a log backup. Such a barrier stays after it expires, as the record of that
+/// backup (K17).
 pub fn is_log_backup(name: &[u8]) -> bool {
     name.starts_with(b"raftyard-hold-backup/") || name.starts_with(b"raftyard-hold-backup-once/")
 }
 
-/// Whether a barrier is the hold of a standby's replicator. It stays after its time too (M15).
+/// Returns whether a barrier is the hold of a standby cluster's replicator. Such a barrier also stays after it expires
+/// (M15).
 pub fn is_standby(name: &[u8]) -> bool {
     name.starts_with(b"raftyard-hold-standby/")
 }
 
-/// Whether a barrier stays after its time.
+/// Returns whether a barrier's record stays after the barrier has expired.
 pub fn outlasts_its_time(name: &[u8]) -> bool {
     name == BIRTH || is_log_backup(name) || is_standby(name)
 }
 
-/// A timestamp that the safe points do not pass, for some time.
+/// A timestamp that the safe points do not pass until the barrier expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Barrier {
     /// The timestamp.
@@ -51,12 +54,12 @@ impl Barrier {
         Self { at, expires_unix_ms: unix_ms.saturating_add(u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX)) }
     }
 
-    /// Whether the barrier has expired at this time of day.
+    /// Returns whether the barrier has expired at the time `unix_ms`.
     pub fn is_expired(&self, unix_ms: u64) -> bool {
         self.expires_unix_ms != u64::MAX && self.expires_unix_ms <= unix_ms
     }
 
-    /// Seconds left, as an answer gives them; `i64::MAX` for ever.
+    /// Returns the seconds until the barrier expires, rounded up, or `i64::MAX` if it never does.
     pub fn ttl_seconds(&self, unix_ms: u64) -> i64 {
         match self.expires_unix_ms {
             u64::MAX => i64::MAX,
@@ -68,21 +71,21 @@ impl Barrier {
 /// How the transaction safe point moved.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TxnAdvance {
-    /// Before.
+    /// The safe point before the request.
     pub old: Timestamp,
-    /// After; below the target when a barrier holds it back.
+    /// The safe point after the request. It lies below the target if a barrier holds it back.
     pub new: Timestamp,
-    /// The name of that barrier.
+    /// The name of the barrier that holds the safe point back.
     pub blocker: Option<Bytes>,
 }
 
-/// The service that needs the oldest versions, after an update.
+/// The answer to the update of a service's safe point. It names the service that needs the oldest versions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServiceAnswer {
-    /// The service.
+    /// The name of that service.
     pub service: Bytes,
-    /// For how many more seconds; `i64::MAX` for ever.
+    /// The seconds until that service's safe point expires, or `i64::MAX` if it never does.
     pub ttl_seconds: i64,
-    /// From which timestamp on.
+    /// That service's safe point.
     pub min_safe_point: Timestamp,
 }

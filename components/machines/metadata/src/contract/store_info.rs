@@ -8,42 +8,42 @@ use types::{InstanceId, Instant, StoreId, StoreState};
 
 use crate::contract::version::Version;
 
-/// A store that was silent for longer is shown as disconnected.
+/// A store that is silent for longer than this counts as disconnected.
 pub const DISCONNECTED_AFTER: Duration = Duration::from_secs(20);
 
-/// A store that was silent for longer is shown as down, to be replaced.
+/// A store that is silent for longer than this is shown as down, and should be replaced.
 pub const DOWN_AFTER: Duration = Duration::from_secs(30 * 60);
 
-/// Most bytes of a description's texts, labels included.
+/// The most bytes in all texts of a store's description, including its labels.
 pub const MAX_DESCRIPTION_BYTES: usize = 16 << 10;
 
 /// What a store says of itself when it registers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoreDescription {
-    /// Its id, allocated by the coordinator.
+    /// The store's id, which the coordinator has allocated.
     pub id: StoreId,
-    /// Where clients reach it: `host:port` without a scheme.
+    /// The address for clients: `host:port` without a scheme.
     pub address: String,
-    /// Where other stores reach it; empty for the same.
+    /// The address for other stores. Empty if it is the same as `address`.
     pub peer_address: String,
-    /// Where its status pages are; empty for none.
+    /// The address of the status pages. Empty if there are none.
     pub status_address: String,
-    /// Its version; see [`Version`].
+    /// The store's version; see [`Version`].
     pub version: String,
-    /// The commit of its build.
+    /// The commit from which the store was built.
     pub git_hash: String,
-    /// Where its executable lies.
+    /// The path of the store's executable.
     pub deploy_path: String,
-    /// When it started, in seconds since the Unix epoch.
+    /// When the store started, in seconds since the Unix epoch.
     pub start_timestamp: i64,
-    /// Its place and its purpose.
+    /// The labels for placement, which give the store's location and purpose.
     pub labels: BTreeMap<String, String>,
-    /// Its disk; `None` from a release that cannot host a coordinator. A [`StoreRecord`] has the instance in its own
-    /// field, and `None` here.
+    /// The instance id: a random number that identifies the store's disk. `None` from a release that cannot host a
+    /// coordinator. A [`StoreRecord`] has the instance in its own field, and `None` here.
     pub instance: Option<InstanceId>,
-    /// Whether it says that it is a member already. False in a [`StoreRecord`].
+    /// Whether the store says that it has joined the cluster before. Always false in a [`StoreRecord`].
     pub has_joined: bool,
-    /// The newest level that its program knows (C17). 0 in a [`StoreRecord`].
+    /// The newest level (cluster version) that the store's program supports (C17). Always 0 in a [`StoreRecord`].
     pub level: u32,
 }
 
@@ -63,7 +63,8 @@ impl StoreDescription {
         self.version.parse::<Version>().map_err(|error| error.to_string())
     }
 
-    /// The checks for an embedded member, whose network has addresses of its own kind, or none.
+    /// Checks the size and the labels, but no address. That suffices for an embedded member, whose network has its own
+    /// form of addresses, or none.
     pub(crate) fn validate_member(&self) -> Result<(), String> {
         let texts = [&self.peer_address, &self.status_address, &self.git_hash, &self.deploy_path, &self.version];
         let labels = self.labels.iter().flat_map(|(key, value)| [key, value]);
@@ -78,7 +79,7 @@ impl StoreDescription {
     }
 }
 
-/// Clients dial the address as it stands: with a scheme in front client-go never connects.
+/// Checks the form `host:port`. Clients dial the address as it stands, and client-go never connects if it has a scheme.
 fn check_address(address: &str) -> Result<(), String> {
     let wrong = || format!("address {address:?} must be of the form host:port, without a scheme");
     let (host, port) = address.rsplit_once(':').ok_or_else(wrong)?;
@@ -87,46 +88,48 @@ fn check_address(address: &str) -> Result<(), String> {
     if host_is_fine && port_is_fine { Ok(()) } else { Err(wrong()) }
 }
 
-/// What is durable of a store.
+/// The durable record of a store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoreRecord {
-    /// Its last description of itself.
+    /// The description from the store's last registration.
     pub description: StoreDescription,
-    /// Where it is in its life.
+    /// Whether the store is up, leaving (offline) or removed (tombstone).
     pub state: StoreState,
-    /// The disk that asked for the layout under this id; no other ever may (D14).
+    /// The instance id of the disk that has joined under this store id. No other disk may ever use the id, because it
+    /// would lack the store's votes (D14).
     pub instance: Option<InstanceId>,
-    /// Whether it confirmed that it had bootstrapped (D14).
+    /// Whether the store has confirmed that its first regions are durable (D14).
     pub bootstrapped: bool,
 }
 
 impl StoreRecord {
-    /// The record of a store of which only the id is known.
+    /// Returns the record of a store of which only the id is known.
     pub fn unknown(id: StoreId) -> Self {
         Self { description: StoreDescription { id, ..StoreDescription::default() }, ..Self::default() }
     }
 
-    /// Whether the store was not removed.
+    /// Returns whether the store is not removed.
     pub fn is_live(&self) -> bool {
         self.state != StoreState::Tombstone
     }
 
-    /// Whether a recovery has gone on without the store (U11).
+    /// Returns whether an unsafe recovery has gone on without the store, and has banned it (U11).
     pub fn is_banned(&self) -> bool {
         !self.is_live() && self.instance == Some(InstanceId::BANNED)
     }
 
-    /// The record of the same store after its ban. An earlier release reads it as a removed store.
+    /// Returns the record of the same store after its ban. An earlier release reads it as a removed store.
     pub fn banned(self) -> Self {
         Self { state: StoreState::Tombstone, instance: Some(InstanceId::BANNED), ..self }
     }
 
-    /// Whether the store was told to leave, and is being emptied.
+    /// Returns whether the store was told to leave, and is being emptied.
     pub fn is_leaving(&self) -> bool {
         self.state == StoreState::Offline
     }
 
-    /// The record as the system region keeps it: of a removed store's description only the id stays (C1).
+    /// Returns the record as the system region keeps it. That region holds the coordinator's records and has a size
+    /// limit, so a removed store's description keeps only the id (C1).
     pub fn shrunk(self) -> Self {
         if self.is_live() {
             return self;
@@ -135,7 +138,7 @@ impl StoreRecord {
     }
 }
 
-/// A store's last heartbeat, and when it came by both clocks.
+/// A store's last heartbeat, and its time of arrival by the monotonic clock and by the wall clock.
 #[derive(Debug)]
 pub(crate) struct Heard {
     pub(crate) now: Instant,
@@ -143,19 +146,20 @@ pub(crate) struct Heard {
     pub(crate) stats: StoreStats,
 }
 
-/// The disk in a store's message; `None` from a release that cannot host a coordinator.
+/// Converts the instance id in a store's message. Returns `None` for 0, which comes from a release that cannot host a
+/// coordinator.
 pub fn instance(field: u64) -> Option<InstanceId> {
     (field != 0).then_some(InstanceId(field))
 }
 
-/// How long a store has been silent, in words.
+/// The state of a store, by the time since its last heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoreHealth {
-    /// Heard of lately.
+    /// The store has reported lately.
     Up,
-    /// Silent for more than [`DISCONNECTED_AFTER`].
+    /// The store is silent for more than [`DISCONNECTED_AFTER`].
     Disconnected,
-    /// Silent for more than [`DOWN_AFTER`].
+    /// The store is silent for more than [`DOWN_AFTER`].
     Down,
 }
 
@@ -171,16 +175,16 @@ impl StoreHealth {
     }
 }
 
-/// A store as a reader sees it.
+/// A store as queries see it.
 #[derive(Clone, Copy, Debug)]
 pub struct StoreView<'a> {
-    /// What is durable of it.
+    /// The store's durable record.
     pub record: &'a StoreRecord,
-    /// Its newest heartbeat under this leadership.
+    /// The store's newest heartbeat to this leader.
     pub stats: Option<&'a StoreStats>,
-    /// When that came, in milliseconds since the Unix epoch; zero for never.
+    /// When that heartbeat came, in milliseconds since the Unix epoch. Zero if none has come.
     pub last_heartbeat_unix_ms: u64,
-    /// How long it has been silent.
+    /// Whether the store is up, disconnected or down.
     pub health: StoreHealth,
 }
 

@@ -1,14 +1,14 @@
 //! The counters that the driver turns into metrics.
 
-/// What was given away, counted.
+/// The counters of what the coordinator has allocated and scheduled.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
-    /// Timestamps.
+    /// The number of given timestamps.
     pub timestamps: u64,
-    /// How often the bound of the timestamps was moved.
+    /// How often the durable upper bound of the timestamps was raised.
     pub timestamp_windows: u64,
-    /// Ids, those of the layout apart.
+    /// The number of given ids, without those of the cluster's first regions.
     pub ids: u64,
-    /// What became of operators.
+    /// The counters of operators and their outcomes.
     pub placement: placement::Totals,
 }

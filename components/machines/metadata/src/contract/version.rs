@@ -3,18 +3,18 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// A semantic version without build metadata; what a store runs.
+/// The version that a store runs: a semantic version without build metadata.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Version(semver::Version);
 
 impl Version {
-    /// Whether a store of this version may join a cluster whose oldest store runs `cluster`.
+    /// Returns whether a store of this version may join a cluster whose oldest store runs `cluster`.
     pub fn may_join(&self, cluster: &Self) -> bool {
         self >= cluster || (self.0.major, self.0.minor) == (cluster.0.major, cluster.0.minor)
     }
 }
 
-/// A version that is none.
+/// The error for a text that is not a valid version.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("version {0:?} is not of the form 1.2.3 or 1.2.3-pre")]
 pub struct VersionError(pub String);

@@ -1,5 +1,8 @@
-//! Changes that belong to the system region: who may join (C8), the bound of its records (C1), and the seal of a
-//! move-in.
+//! The changes that concern a *hosted* coordinator, which runs inside the stores and keeps its records in the *system
+//! region*: which stores may join (C8), and the size limit of the records (C1).
+//!
+//! This file also has the *seal*: the record by which the *single* coordinator (a process of its own) moves into the
+//! stores. An *instance* id is a random number that identifies a store's disk.
 
 use placement::table::store::is_for_coordinator;
 use types::system::MAX_RECORDS_BYTES;
@@ -12,12 +15,14 @@ use crate::contract::store_info::{DISCONNECTED_AFTER, Heard, StoreDescription, S
 use crate::records::first_records::{MAX_FIRST_VOTERS, system_region};
 use crate::records::record::Record;
 
-/// A known store must be able to register at a new address when no new record fits. A snapshot has twice this space.
+/// Extra space beyond the size limit, so that a known store can register at a new address when no new record fits. A
+/// snapshot of the system region has room for twice this extra space.
 const SPARE_BYTES: usize = 512 << 10;
 
 impl MetaUpdate<'_> {
-    /// The instance that a store's record has after the store has registered. A hosted coordinator commits it with the
-    /// id.
+    /// Checks that a store may register, and returns the instance id for its record. A hosted coordinator records the
+    /// instance together with the store id. The single coordinator records it later, when the store asks for its first
+    /// regions.
     pub(super) fn admit(&self, description: &StoreDescription) -> Result<Option<InstanceId>, CoordinatorError> {
         let StoreDescription { id: store, instance, has_joined, .. } = *description;
         let refuse = |reason: &str| Err(CoordinatorError::InvalidStore { store, reason: reason.to_owned() });
@@ -27,7 +32,8 @@ impl MetaUpdate<'_> {
             (Some(Admission::Closed), None) => {
                 return refuse("the cluster's only server runs with --single: restart that server with --join");
             }
-            // Each store that ran at a recovery has a record, so a member without a record was lost (U11).
+            // Each store that ran during an unsafe recovery has a record. So a former member without a record is one
+            // that was lost (U11).
             (_, None) if has_joined && (self.is_successor || self.meta.has_bans()) => {
                 return Err(CoordinatorError::StoreBanned { store });
             }
@@ -47,11 +53,12 @@ impl MetaUpdate<'_> {
         }
     }
 
-    /// A new disk has come to the address of a store that has served. That store keeps its record, because its disk may
-    /// return.
+    /// Checks that a new store may take the address of `holder`, a store that has served. The holder keeps its record,
+    /// because its disk may return.
     pub(super) fn succeed_at_address(&self, now: Instant, holder: &StoreRecord) -> Result<(), CoordinatorError> {
         let (address, holder) = (holder.description.address.clone(), holder.description.id);
-        // The server has set that store aside, and comes back at once (H5).
+        // The holder is damaged, and has the permit for its rebuild. Its server has set the old data aside, and returns
+        // at once as the new store (H5).
         if self.meta.is_permitted(holder) {
             return Ok(());
         }
@@ -64,12 +71,12 @@ impl MetaUpdate<'_> {
         Ok(())
     }
 
-    /// Refuses a change that adds so many bytes to the records of a full system region.
+    /// Refuses a change that adds `more_bytes` to the records, if they would then exceed the system region's limit.
     pub(super) fn check_space(&self, more_bytes: usize) -> Result<(), CoordinatorError> {
         self.check_space_within(more_bytes, MAX_RECORDS_BYTES)
     }
 
-    /// The same for a store's record.
+    /// Like `check_space`, for a store's record. A known store may also use `SPARE_BYTES`.
     pub(super) fn check_space_for_store(&self, store: &StoreRecord) -> Result<(), CoordinatorError> {
         let bytes = |store: &StoreRecord| Record::Store(store.clone()).bytes();
         match self.meta.stores.get(&store.description.id) {
@@ -90,13 +97,14 @@ impl MetaUpdate<'_> {
         }
     }
 
-    /// All regions have had their voters, so clients get routes from now on.
+    /// Ends the founding of a new cluster. Each region has had all its voters, so clients get routes from now on.
     pub(crate) fn end_founding(&mut self) {
         self.meta.is_founding = false;
         self.writes.push(Record::Founding.delete());
     }
 
-    /// Decides the first voters of the system region. The machine serves no more once this is written.
+    /// Writes the seal, which names the first voters of the system region. The machine serves no more once the seal is
+    /// durable.
     pub(super) fn seal(&mut self, now: Instant) -> Result<(), CoordinatorError> {
         let refuse = |reason: String| CoordinatorError::CannotMoveIn { reason };
         if self.admission.is_some() {
@@ -126,13 +134,14 @@ impl MetaUpdate<'_> {
         Ok(())
     }
 
-    /// The last heartbeat of a store that is connected.
+    /// Returns the last heartbeat of a store, or an error text if the store is not connected.
     pub(super) fn heard_lately(&self, now: Instant, store: StoreId) -> Result<&Heard, String> {
         let heard = self.heard.get(&store).filter(|heard| now.since(heard.now) <= DISCONNECTED_AFTER);
         heard.ok_or_else(|| format!("store {store} has not reported lately: start it, or remove it"))
     }
 
-    /// The store's record with the instance of its heartbeats, which a coordinator that was made anew may lack.
+    /// Checks that a store can host a coordinator. Returns its record with the instance id from its heartbeats, because
+    /// the record of a rebuilt coordinator may lack that id.
     fn ready_to_host(&self, now: Instant, record: &StoreRecord) -> Result<StoreRecord, String> {
         let store = record.description.id;
         match instance(self.heard_lately(now, store)?.stats.instance) {

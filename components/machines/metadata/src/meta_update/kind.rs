@@ -1,4 +1,5 @@
-//! The decision of an open cluster's kind: one write of the cluster record (T21).
+//! Decides the *kind* of a cluster: whether it holds raw or transactional keys. A cluster is *open* until the first
+//! decision, which is one write of the cluster record. The kind never changes afterwards (T21).
 
 use types::{ClusterKind, StoreId};
 
@@ -7,7 +8,7 @@ use crate::contract::error::CoordinatorError;
 use crate::records::record::Record;
 
 impl MetaUpdate<'_> {
-    /// The kind that the cluster would have after a wish.
+    /// Returns the kind that the cluster would have after a request for the kind `wish`.
     pub(super) fn kind_after(&self, wish: ClusterKind) -> Result<ClusterKind, CoordinatorError> {
         match (self.meta.cluster.kind, wish) {
             (kind @ ClusterKind::Open, ClusterKind::Layer(_)) if wish != ClusterKind::TXN => {
@@ -18,7 +19,7 @@ impl MetaUpdate<'_> {
         }
     }
 
-    /// Takes a result of [`kind_after`](Self::kind_after).
+    /// Records a kind that [`kind_after`](Self::kind_after) has returned, and returns it.
     pub(super) fn set_kind(&mut self, kind: ClusterKind) -> ClusterKind {
         if kind != self.meta.cluster.kind {
             assert_eq!(self.meta.cluster.kind, ClusterKind::Open, "T21: a cluster has one kind for life");
@@ -28,13 +29,14 @@ impl MetaUpdate<'_> {
         kind
     }
 
-    /// The kind that the cluster would have with a store that needs `wish`.
+    /// Returns the kind that the cluster would have after a store of the kind `wish` has joined. Refuses a store that
+    /// does not fit.
     pub(super) fn kind_with(&self, store: StoreId, wish: ClusterKind) -> Result<ClusterKind, CoordinatorError> {
         let kind = self.kind_after(wish)?;
         if kind.fits(wish) {
             return Ok(kind);
         }
-        // A release without transactions tells no kind, which counts as raw.
+        // A release without transactions reports no kind, which counts as raw.
         let or_upgrade = if wish == ClusterKind::Raw { "; upgrade it first if its release has no --api" } else { "" };
         let reason = format!(
             "store {store} asks for kind {wish}, and a cluster keeps its kind for life: start the store without --api \

@@ -1,4 +1,8 @@
-//! The end of an upgrade: the two steps of the cluster's level (C17). The policy needs that level (J5).
+//! Finishes an upgrade by raising the cluster's *level*: its cluster version, which gates new features (C17).
+//!
+//! This takes two steps. First the level is *demanded*, and each store writes it to its disk, which keeps older
+//! programs from starting there. When all stores have done so, the level is *reached*, and features may rely on it. The
+//! *policy* (the users and roles) is such a feature, and is also set here (J5).
 
 use types::{Instant, level};
 
@@ -20,7 +24,8 @@ impl MetaUpdate<'_> {
             if stats.program_level < level::NEWEST {
                 return Err(refuse(format!("store {store} runs an earlier release: upgrade it first")));
             }
-            // Only this is proof: the store may have stopped since its heartbeat, and start with any program.
+            // Only the level on the disk is a proof. Without it, the store may have stopped since its heartbeat, and
+            // may start with an older program.
             if is_demanded && stats.data_level < level::NEWEST {
                 return Err(refuse(format!(
                     "store {store} has not written the level yet: see that it runs, and repeat this"
@@ -39,7 +44,8 @@ impl MetaUpdate<'_> {
         if policy.stamp <= self.meta.policy.stamp {
             return false;
         }
-        // A recovery may have lost the level. A policy proves that it was reached.
+        // An unsafe recovery may have lost the record of the level. The existence of a policy proves that the level was
+        // reached.
         if self.meta.level.reached < level::RIGHTS {
             self.meta.level = Level { demanded: self.meta.level.demanded.max(level::RIGHTS), reached: level::RIGHTS };
             self.write(&Record::Level(self.meta.level));

@@ -1,4 +1,13 @@
-//! Changes of the durable state: each is worked out on a copy, and gives the records to write.
+//! Executes the requests that change the coordinator's durable state.
+//!
+//! No caller may see a change before it is durable, because the write may fail. So a batch of changes is executed on a
+//! copy of the state, and yields the records for one atomic write. For example, two stores register at the same time.
+//! Both records go into one write. Only after that write does the copy replace the state, and both stores get their
+//! answers. Otherwise a store could join a cluster whose next leader has never heard of it.
+//!
+//! The *layout* is the set of a cluster's first regions. An *instance* id is a random number that identifies a store's
+//! disk. Ids and timestamps are given only up to durable *bounds*. A *hosted* coordinator runs inside the stores, and
+//! the *single* coordinator is a process of its own.
 
 mod hosting;
 mod kind;
@@ -29,13 +38,15 @@ use crate::records::meta::Meta;
 use crate::records::record::{Record, RecordWrite};
 use crate::repair::Repairs;
 
-/// Most regions that one split makes.
+/// The most new regions that one split makes.
 const MAX_SPLIT_REGIONS: u32 = 1024;
 
-/// Most peers of a region that splits; more than any region has on its way from one membership to another.
+/// The most peers that a region may have when it splits. No region reaches this number, even during a change of
+/// members.
 const MAX_SPLIT_PEERS: usize = 64;
 
-/// Settings at whose records an earlier release stops. At their defaults they have no record.
+/// The settings that earlier releases do not know. Such a release refuses to serve if it finds a record of one, so
+/// these settings have no record at their default values.
 const NEWER_SETTINGS: [&str; 5] = [
     "schedule.load-floor",
     "schedule.replica-rest-time",
@@ -44,30 +55,32 @@ const NEWER_SETTINGS: [&str; 5] = [
     "schedule.enable-rebuild",
 ];
 
-/// Several changes that are written together. Memory goes on showing the state before it until the write has succeeded.
+/// A batch of changes that are written together. Readers see the old state until the write has succeeded.
 pub(crate) struct MetaUpdate<'a> {
     pub(crate) config: &'a CoordinatorConfig,
-    /// `None` for the single coordinator.
+    /// Which new stores a hosted coordinator admits. `None` for the single coordinator.
     pub(crate) admission: Option<Admission>,
-    /// Whether this coordinator's system region is a successor (U7).
+    /// Whether an unsafe recovery has made the system region, which holds this coordinator's records (U7).
     pub(crate) is_successor: bool,
     pub(crate) heard: &'a BTreeMap<StoreId, Heard>,
     pub(crate) ids: &'a mut IdAllocator,
-    /// The largest bound that may be written for them.
+    /// The largest bound of the ids that may be written. It keeps the ids near the bound that the stores know.
     pub(crate) id_ceiling: u64,
     pub(crate) oracle: &'a mut TimestampOracle,
     pub(crate) placement: &'a Placement,
     pub(crate) repairs: &'a Repairs,
     /// The state after the changes.
     pub(crate) meta: Meta,
-    /// What to write.
+    /// The records to write.
     pub(crate) writes: Vec<RecordWrite>,
-    /// What is given away, unless the write fails.
+    /// The counters of what this batch allocates, unless its write fails.
     pub(crate) totals: Totals,
 }
 
 impl MetaUpdate<'_> {
-    /// Only the first ban of a store ends the history (U12). A driver repeats its bans after the keys are served again.
+    /// Removes a store that an unsafe recovery has given up. Writes may be lost with it, so the first ban of a store
+    /// ends all watches and running transactions (U12). A repeated ban ends nothing, because a recovery repeats its
+    /// bans after the keys are served again.
     fn ban_store(&mut self, at: Moment, store: StoreId) {
         let Some(record) = self.meta.stores.get(&store).map(|record| (**record).clone()) else { return };
         if record.instance != Some(InstanceId::BANNED) && self.meta.cluster.kind == ClusterKind::TXN {
@@ -76,7 +89,8 @@ impl MetaUpdate<'_> {
         self.set_store(record.banned());
     }
 
-    /// Works a change out. Its writes and its answer stand or fall with the whole transaction.
+    /// Executes one change on the copy. Its records and its answer take effect only if the write of the whole batch
+    /// succeeds.
     pub(crate) fn execute(&mut self, at: Moment, change: Change) -> Held {
         match change {
             Change::AllocateIds { count, reply } => reply.hold(self.allocate_ids(count)),
@@ -131,7 +145,7 @@ impl MetaUpdate<'_> {
         self.writes.push(record.put());
     }
 
-    /// Moves the bound of the timestamps.
+    /// Raises the bound of the timestamps to `bound_ms`, if that is higher.
     pub(crate) fn set_timestamp_bound(&mut self, bound_ms: u64) {
         if bound_ms > self.meta.timestamp_bound_ms {
             self.meta.timestamp_bound_ms = bound_ms;
@@ -202,7 +216,8 @@ impl MetaUpdate<'_> {
         let replaced = if is_server { self.holder_of_address(now, &description)? } else { None };
         let mut record = StoreRecord { instance, ..known.map(|known| (*known).clone()).unwrap_or_default() };
         let mut labels = std::mem::take(&mut record.description.labels);
-        // A start that has forgotten its labels must not move replicas. An empty value takes the last label away.
+        // A store that starts without labels keeps its old ones, so that a forgotten option moves no replicas. A label
+        // with an empty value is dropped, which is the way to remove the last label.
         if !description.labels.is_empty() {
             labels = description.labels.clone();
             labels.retain(|_, value| !value.is_empty());
@@ -228,11 +243,14 @@ impl MetaUpdate<'_> {
         }
     }
 
-    /// Another live store with the same address. If that store never got a layout, it holds nothing: it crashed before
-    /// it could store its id and joins again now, so the new one replaces it. Otherwise the new store is refused or has
-    /// to wait, unless it is already part of the cluster: machines may change their addresses, and two machines may
-    /// even swap them. A store tells its identity on every connection, so an outdated address does no harm until its
-    /// store registers again.
+    /// Checks whether other live stores have the address of a registering store. Returns the store that it replaces.
+    ///
+    /// - If the other store never got a layout, it holds nothing: it crashed before it could store its id, and joins
+    ///   again now. So the new store replaces it.
+    /// - Otherwise the new store is refused or has to wait.
+    /// - A store that is already part of the cluster may take any address: machines may change their addresses, and two
+    ///   machines may even swap them. A store tells its identity on every connection, so an outdated address does no
+    ///   harm until its store registers again.
     fn holder_of_address(
         &self,
         now: Instant,
@@ -259,8 +277,8 @@ impl MetaUpdate<'_> {
         Ok(replaced)
     }
 
-    /// A store that holds nothing is gone at once; any other leaves, and is gone when it is asked again once it is
-    /// empty.
+    /// Removes a store. An empty store is gone at once. Any other store becomes leaving, and is gone when this function
+    /// is called again after it is empty.
     fn remove_store(&mut self, now: Instant, store: StoreId) -> Result<StoreState, CoordinatorError> {
         let record = (**self.meta.live_store(store)?).clone();
         let has_layout = self.meta.layout.is_some();
@@ -273,8 +291,8 @@ impl MetaUpdate<'_> {
         Ok(state)
     }
 
-    /// The store becomes a tombstone while regions still name it. It can never register again, so the other stores must
-    /// be enough for every region.
+    /// Removes a store whose disk is lost. The store becomes a tombstone while regions still name it. It can never
+    /// register again, so every region must have a quorum on the other stores.
     fn lose_store(&mut self, now: Instant, store: StoreId) -> Result<(), CoordinatorError> {
         let record = (**self.meta.live_store(store)?).clone();
         let reports = |id: StoreId| self.placement.cluster().store(id).is_some_and(|known| known.is_connected(now));
@@ -300,7 +318,8 @@ impl MetaUpdate<'_> {
         Ok(())
     }
 
-    /// People may have told it to stay since it was seen to be empty.
+    /// Finishes the removal of a store that was seen empty. Checks the state again, because a person may have canceled
+    /// the removal since.
     fn bury_store(&mut self, now: Instant, store: StoreId) -> Result<StoreState, CoordinatorError> {
         match self.meta.live_store(store)?.state {
             StoreState::Offline => self.remove_store(now, store),
@@ -337,7 +356,8 @@ impl MetaUpdate<'_> {
         Ok(())
     }
 
-    /// Regions are split at the borders of rules, so a plain border makes an open cluster raw (T21).
+    /// Sets placement rules. Regions are split at the borders of rules, and only a raw cluster can have borders that
+    /// are not encoded keys. So such a border makes an undecided (open) cluster raw (T21).
     fn set_rules(&mut self, rules: Vec<Rule>) -> Result<(), CoordinatorError> {
         let borders = || rules.iter().flat_map(|rule| [&rule.range.start, &rule.range.end]);
         let wish = if borders().any(|border| is_plain(border)) { ClusterKind::Raw } else { ClusterKind::Open };
@@ -356,11 +376,12 @@ impl MetaUpdate<'_> {
         for (name, value) in &settings {
             placement.set(name, value)?;
         }
-        // An earlier release stops at the record of this setting (C17).
+        // An earlier release cannot read the record of this setting, so the upgrade must be finished first (C17).
         if !placement.enable_rebuild {
             self.check_rebuild_level()?;
         }
-        // All of them, because one may have changed another: a level of isolation goes with its label.
+        // Compare all settings, because one may have changed another: the isolation level is reset when its label is
+        // removed.
         let before = self.meta.placement(self.config)?;
         for name in SETTINGS {
             let changed = placement.get(name).filter(|value| before.get(name).as_ref() != Some(value));
@@ -408,7 +429,8 @@ impl MetaUpdate<'_> {
         Ok(split.collect())
     }
 
-    /// The store's record, if this disk is the one that joined under its id, or the first to do so (D14).
+    /// Returns the store's record, if this disk is the one that joined under the store's id, or is the first to do so
+    /// (D14).
     fn joined_store(&self, store: StoreId, instance: InstanceId) -> Result<StoreRecord, CoordinatorError> {
         if instance == InstanceId(0) {
             let reason = "its instance id must not be 0: draw one at random".to_owned();
@@ -446,7 +468,7 @@ impl MetaUpdate<'_> {
     }
 
     fn lay_out(&mut self, joined: BTreeMap<StoreId, InstanceId>) -> Result<(), CoordinatorError> {
-        // The configuration may have changed since the kind was written down.
+        // Check the split keys again: the configuration may have changed since the cluster's kind was recorded.
         check_borders(self.meta.cluster.kind, &self.config.split_keys)?;
         let replicas = self.meta.cluster.replicas as usize;
         let needed = Layout::ids_needed(self.config.split_keys.len() + 1, replicas);
@@ -460,7 +482,8 @@ impl MetaUpdate<'_> {
 
     fn confirm_bootstrap(&mut self, store: StoreId, instance: InstanceId) -> Result<(), CoordinatorError> {
         let record = self.joined_store(store, instance)?;
-        // Of a store that was missing when the coordinator was made anew, nothing is known but that it was made.
+        // If the coordinator was rebuilt while this store was missing, the record has no instance and says only that
+        // the store has bootstrapped. Such a store may confirm.
         if record.instance.is_none() && !record.bootstrapped {
             let reason = "it never asked for its part of the layout: ask, bootstrap, then confirm".to_owned();
             return Err(CoordinatorError::InvalidStore { store, reason });

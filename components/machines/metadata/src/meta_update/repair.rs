@@ -1,4 +1,8 @@
-//! The records of rebuilds: orders, the cluster's one permit, and its end (H5).
+//! Changes the records of the repairs of damaged stores (H5).
+//!
+//! A damaged store is *drained* (its replicas move to other stores), or *rebuilt*: its server sets the data aside, and
+//! joins as a new store, the *successor*. A rebuild needs the *permit*, which only one server of the cluster has at a
+//! time. In doubtful cases it also needs an *order* from a person.
 
 use proto::coordinator::Damage;
 use types::{StoreId, StoreState, level, planted};
@@ -38,7 +42,8 @@ impl MetaUpdate<'_> {
         let known = self.meta.rebuilds.get(&store).cloned();
         match (change, known) {
             (RepairChange::Drain(damage), known) => {
-                // The record of a removed store loses its address, and people must find the disk.
+                // Put the address into the cause. The record of a removed store loses its address, and people must
+                // still find the bad disk.
                 let address = &self.meta.live_store(store)?.description.address;
                 let damage = Damage { cause: format!("at {address}, {}", damage.cause), ..damage };
                 self.remove_store(at.now, store)?;
@@ -50,7 +55,8 @@ impl MetaUpdate<'_> {
                 self.permit(at, known.unwrap_or_else(|| new_rebuild(at, store, damage)));
             }
             (RepairChange::Succeed(successor), Some(known)) if known.successor.is_none() => {
-                // The successor takes the replicas, so the other stores need not suffice.
+                // The old store leaves without the check that enough other stores remain, because the successor takes
+                // its replicas.
                 if let Ok(record) = self.meta.live_store(store) {
                     self.set_store(StoreRecord { state: StoreState::Offline, ..(**record).clone() });
                 }
@@ -63,9 +69,9 @@ impl MetaUpdate<'_> {
     }
 
     fn permit(&mut self, at: Moment, rebuild: RebuildRecord) {
-        // Two stores may have found the permit free before this write.
+        // Check the permit again: two stores may both have found it free before this write.
         match self.meta.permit().cloned() {
-            // The new store is damaged too. The permit stays with its server.
+            // The successor is damaged too. End the first rebuild, so that the permit stays with the same server.
             Some(holder) if holder.successor == Some(rebuild.store) => self.end_rebuild(at, holder),
             Some(_) if !planted!("two-permits") => return,
             _ => {}

@@ -1,4 +1,8 @@
-//! Changes of the safe points and of the barriers (service GC safe points) that hold them back (T18, T19).
+//! Changes of the safe points, and of the barriers (service GC safe points) that hold them back (T18, T19).
+//!
+//! No transaction may read below the *transaction safe point*. Versions below the *GC safe point* may be collected, so
+//! it never passes the first one. The *history point* is the GC safe point of the etcd port's keys. The record of the
+//! safe points also has the cluster's *role*: primary or standby.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,13 +20,15 @@ use crate::contract::safe_point::{
 };
 use crate::records::record::{Record, RecordWrite, barrier_key};
 
-/// Most expired barriers that one change deletes, so that a write stays small.
+/// The most expired barriers that one change deletes, so that a write stays small.
 const EXPIRE_AT_ONCE: usize = 64;
-/// Most barriers that a recovery removes. Any other ones keep the safe point at its new place until they expire.
+/// The most barriers that an unsafe recovery removes. Any further ones keep the safe point at its new place until they
+/// expire.
 const REMOVE_AT_ONCE: usize = 2048;
 
 impl MetaUpdate<'_> {
-    /// Versions that may be collected must not be read, so the transaction safe point comes along.
+    /// Advances the GC safe point towards `target`, and returns it. Versions that may be collected must not be read, so
+    /// the transaction safe point advances too.
     pub(super) fn advance_gc(&mut self, at: Moment, target: Timestamp) -> Result<Timestamp, CoordinatorError> {
         let txn = if self.is_raw() { self.meta.safe_points.txn.max(target) } else { self.plan_txn(at, target)?.new };
         let gc = self.meta.safe_points.gc.max(target.min(txn));
@@ -32,8 +38,8 @@ impl MetaUpdate<'_> {
 
     pub(super) fn advance_txn(&mut self, at: Moment, target: Timestamp) -> Result<TxnAdvance, CoordinatorError> {
         let current = self.meta.safe_points.txn;
-        // In other clusters the stores advance the safe points too, so an application cannot know where they stand
-        // (T19).
+        // Only a raw cluster refuses an old target. In other clusters the stores advance the safe points too, so an
+        // application cannot know where they stand (T19).
         if target < current && self.is_raw() {
             return Err(CoordinatorError::SafePointBehind { target, current });
         }
@@ -42,7 +48,8 @@ impl MetaUpdate<'_> {
         Ok(advance)
     }
 
-    /// The point begins at the transaction safe point, because older versions may be gone.
+    /// Raises the history point towards `target`. The point begins at the transaction safe point, because older
+    /// versions may be gone.
     pub(super) fn advance_history(&mut self, at: Moment, target: Timestamp) {
         let points = self.meta.safe_points;
         if self.meta.level.reached >= level::HISTORY && self.meta.cluster.kind == ClusterKind::TXN {
@@ -51,7 +58,7 @@ impl MetaUpdate<'_> {
         }
     }
 
-    /// Gives the role afterwards (M8).
+    /// Changes the cluster's role by compare-and-swap, and returns the role after the request (M8).
     pub(super) fn change_role(&mut self, at: Moment, change: RoleChange) -> Result<ClusterRole, CoordinatorError> {
         let refuse = |reason: &str| Err(CoordinatorError::Invalid { reason: reason.to_owned() });
         if self.meta.cluster.kind != ClusterKind::TXN {
@@ -65,7 +72,8 @@ impl MetaUpdate<'_> {
         }
         let (present, mut role) = (self.meta.safe_points.role, change.role);
         if present.takes(&change) {
-            // The last owner may have reported a part since the new one has read the role.
+            // A new replicator takes the standby over. The old replicator may have raised `consistent_from` since the
+            // new one read the role, so keep the larger value.
             if role.epoch != present.epoch && role.is_standby() {
                 role.consistent_from = role.consistent_from.max(present.consistent_from);
             }
@@ -81,7 +89,8 @@ impl MetaUpdate<'_> {
         Ok(self.meta.safe_points.role)
     }
 
-    /// Moves the transaction safe point above all given timestamps, past all barriers (U12).
+    /// Ends the barriers, and moves the transaction safe point above all given timestamps. That ends all watches and
+    /// running transactions, which may have seen writes that are lost now (U12).
     pub(super) fn end_history(&mut self, at: Moment) {
         for (name, barrier) in Arc::clone(&self.meta.barriers).iter().take(REMOVE_AT_ONCE) {
             if outlasts_its_time(name) {
@@ -94,20 +103,21 @@ impl MetaUpdate<'_> {
         self.set_safe_points(at, self.meta.safe_points.after_loss(txn));
     }
 
-    /// No store of a raw cluster reads the safe points. They belong to the cluster's applications, and need not be
-    /// timestamps of the oracle.
+    /// Returns whether the cluster is raw. No store of a raw cluster reads the safe points. They belong to the
+    /// cluster's applications, and need not be timestamps of the TSO.
     fn is_raw(&self) -> bool {
         self.meta.cluster.kind == ClusterKind::Raw
     }
 
-    /// How far the transaction safe point can go towards a target.
+    /// Returns how far the transaction safe point can advance towards `target`.
     fn plan_txn(&self, at: Moment, target: Timestamp) -> Result<TxnAdvance, CoordinatorError> {
         let old = self.meta.safe_points.txn;
         let present = self.oracle.present(at);
         if target > present.max(old) && !self.is_raw() {
             return Err(CoordinatorError::SafePointAhead { target, present });
         }
-        // A transaction at the safe point may not lock (T18), and programs set a barrier at their own start.
+        // Stop one below a barrier. Programs set a barrier at their own `start_ts`, and a transaction that starts
+        // exactly at the safe point may not lock (T18).
         let limit = |barrier: &Barrier| Timestamp(barrier.at.get().saturating_sub(u64::from(!self.is_raw())));
         let blocker = self
             .meta
@@ -123,8 +133,8 @@ impl MetaUpdate<'_> {
         if points == self.meta.safe_points {
             return;
         }
-        // In the same write: the safe point may be newer than every given timestamp, and later timestamps must lie
-        // above it, also after a restart with a clock that was set back.
+        // The safe point may be newer than every given timestamp. Later timestamps must lie above it, even after a
+        // restart with a clock that was set back. So raise the durable bound of the timestamps in the same write.
         if points.txn > self.meta.safe_points.txn && !self.is_raw() {
             self.oracle.pass(points.txn);
             if points.txn.physical_ms() >= self.meta.timestamp_bound_ms {
@@ -135,7 +145,8 @@ impl MetaUpdate<'_> {
         self.write(&Record::SafePoints(points));
     }
 
-    /// A barrier behind the transaction safe point is set at that point, and so holds the point where it is.
+    /// Sets or moves a barrier. A barrier below the transaction safe point is set at that point, and so holds the point
+    /// where it is.
     pub(super) fn set_barrier(
         &mut self,
         at: Moment,
@@ -161,8 +172,9 @@ impl MetaUpdate<'_> {
         Arc::make_mut(&mut self.meta.barriers).insert(name, barrier);
     }
 
-    /// Call it before the cluster's first timestamp. The stores' disks have random instances, which tell apart two
-    /// clusters of the same millisecond.
+    /// Records the cluster's *birth*: a timestamp just below its first one, which tells clusters with the same id apart
+    /// (W21). This must be called before the first timestamp is given. The logical part is a hash of the random
+    /// instance ids of the stores' disks, so it also differs between two clusters of the same millisecond.
     pub(crate) fn note_birth(&mut self, at: Moment) {
         assert_eq!(self.meta.timestamp_bound_ms, 0, "W21: the birth is noted before the first timestamp");
         let instances = Vec::from_iter(self.meta.joined().values().map(|instance| instance.0));
@@ -180,8 +192,9 @@ impl MetaUpdate<'_> {
         Arc::make_mut(&mut self.meta.barriers).remove(name)
     }
 
-    /// A service's safe point behind the transaction safe point is not taken. The service sees that in the answer and
-    /// gives up, so it would never remove its barrier.
+    /// Sets or removes the safe point of a service. A safe point below the transaction safe point is ignored, and not
+    /// raised as in `set_barrier`. The service sees that in the answer and gives up, so it would never remove a raised
+    /// barrier.
     pub(super) fn update_service(
         &mut self,
         at: Moment,
@@ -192,7 +205,8 @@ impl MetaUpdate<'_> {
         check_name(&service)?;
         self.forget_expired(at);
         let is_collector = service == COLLECTOR && !self.is_raw();
-        // The collector of a raw cluster acts by the oldest service, and does not move the transaction safe point.
+        // In a raw cluster, the application's GC worker collects up to the oldest service's safe point, and does not
+        // move the transaction safe point. So a new safe point must not lie below that oldest one either.
         let oldest = if self.is_raw() {
             self.meta.oldest_barrier(self.barrier_time_ms(at)).map(|(_, barrier)| barrier.at)
         } else {
@@ -201,8 +215,8 @@ impl MetaUpdate<'_> {
         if ttl_seconds <= 0 {
             self.delete_barrier(&service);
         } else if is_collector {
-            // An application's collector announces its target so. As a barrier it would stop all resolve-locks passes
-            // after the collector's last run.
+            // An application's GC worker announces its target by this request. As a barrier, that target would stop all
+            // resolve-locks passes after the worker's last run.
             self.advance_txn(at, safe_point)?;
         } else if safe_point >= self.meta.safe_points.txn.max(oldest.unwrap_or_default()) {
             self.set_barrier(at, service, safe_point, Duration::from_secs(ttl_seconds.cast_unsigned()))?;

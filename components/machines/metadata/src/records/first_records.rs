@@ -1,8 +1,13 @@
-//! The first voters and records of a system region, for each way in (C3).
+//! Builds the first voters and records of a *system region*: the raft group that holds the records of a coordinator
+//! that is *hosted* inside the stores (C3).
 //!
-//! A hosted coordinator never founds a cluster: it loads the records that one durable decision gave to all first
-//! voters. The layout in these records is empty. The first regions soon have other members, and so would only misroute
-//! a later leader's clients.
+//! A system region comes about in three ways: a new cluster is founded on one store, a *static* cluster (fixed members
+//! without a coordinator) gets a coordinator, or a coordinator moves from its own process into the stores. In each way,
+//! one durable decision gives the same records to all first voters. A hosted coordinator only loads these records, and
+//! never creates a cluster by itself.
+//!
+//! The *layout* (the list of a cluster's first regions) is empty in these records. The first regions soon have other
+//! members, so the list would only misroute the clients of a later leader.
 
 use std::collections::BTreeMap;
 
@@ -20,19 +25,19 @@ use crate::records::layout::Layout;
 use crate::records::meta;
 use crate::records::record::{ClusterRecord, Level, RawRecord, Record};
 
-/// Most voters of a new system region. The checkers add others.
+/// The most voters of a new system region. Placement adds further voters later.
 pub(crate) const MAX_FIRST_VOTERS: usize = 3;
 
-/// What each first voter of a system region is created from.
+/// The data from which each first voter of a system region is created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FirstRecords {
-    /// The cluster.
+    /// The cluster's id.
     pub cluster: ClusterId,
-    /// Its kind.
+    /// The cluster's kind: raw, transactional, or not decided yet.
     pub kind: ClusterKind,
     /// The system region.
     pub system: RegionDescriptor,
-    /// All that the region holds, in ascending order of keys.
+    /// All records of the region, in ascending order of their keys.
     pub records: Vec<RawRecord>,
     /// The stores in these records, by id, removed ones included.
     pub stores: Vec<StoreRecord>,
@@ -66,16 +71,16 @@ impl FirstRecords {
 /// A member of a static cluster, or a former one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Its id.
+    /// The member's store id.
     pub store: StoreId,
-    /// Its disk, if that was ever met.
+    /// The random id that identifies the member's disk, if that id is known.
     pub instance: Option<InstanceId>,
-    /// Whether it has left the cluster.
+    /// Whether the member has left the cluster.
     pub is_removed: bool,
 }
 
-/// A new cluster on one store: the system region, and the first regions of `config`. Each has its only voter on the
-/// founder.
+/// Returns the records of a new cluster on one store (the *founder*), and the first regions that `config` asks for.
+/// These regions and the system region each have their only voter on the founder.
 ///
 /// A founder with the id 0 gets the id 1. The ids up to its own and up to `config.expected_stores` count as allocated,
 /// so other stores may join under them.
@@ -101,8 +106,9 @@ pub fn for_founding(
     Ok((assemble(config, &[store], last_id, unix_ms, records)?, regions))
 }
 
-/// The coordinator of a static cluster, whose counter has given no id above `last_id` and is closed by the same
-/// decision. The voters are the first three of `members` that were not removed.
+/// Returns the records for the coordinator of a static cluster. The cluster's id counter has given no id above
+/// `last_id`, and the decision that creates the system region also closes that counter. The voters are the first three
+/// of `members` that were not removed.
 ///
 /// # Errors
 /// `Config`, or `Invalid` without members or with too many.
@@ -127,8 +133,8 @@ pub fn for_members(
     assemble(config, &voters, last_id, unix_ms, members.iter().map(record).collect())
 }
 
-/// The records of a sealed coordinator, as the system region gets them. The result depends only on the stored bytes, so
-/// all first voters get the same records, also from different starts of the coordinator.
+/// Converts the records of a coordinator that moves from its own process into the stores. The result depends only on
+/// the stored bytes, so all first voters get the same records, even if the coordinator restarts in between.
 pub(crate) fn for_move_in(system: RegionDescriptor, stored: &[RawRecord]) -> Result<FirstRecords, CoordinatorError> {
     let mut records = vec![empty_layout().raw()];
     for (key, value) in stored {
@@ -141,7 +147,7 @@ pub(crate) fn for_move_in(system: RegionDescriptor, stored: &[RawRecord]) -> Res
     FirstRecords::read(system, records)
 }
 
-/// A system region with the id `first_id`. Its peers have the ids that follow.
+/// Returns the descriptor of a system region with the id `first_id`. Its peers have the ids that follow.
 pub(crate) fn system_region(voters: &[StoreId], first_id: u64) -> RegionDescriptor {
     let peers = voters.iter().zip(first_id + 1..).map(|(store, id)| Peer::voter(PeerId(id), *store)).collect();
     RegionDescriptor { id: RegionId(first_id), range: KeyRange::system(), epoch: RegionEpoch::INITIAL, peers }
@@ -165,7 +171,7 @@ fn assemble(
     FirstRecords::read(system_region(voters, last_id + 1), records.iter().map(Record::raw).collect())
 }
 
-/// The layout of a hosted coordinator: no members and no regions.
+/// Returns the layout record of a hosted coordinator, which has no members and no regions.
 pub fn empty_layout() -> Record {
     Record::Layout { members: BTreeMap::new(), regions: 0 }
 }

@@ -1,4 +1,5 @@
-//! The first layout of a cluster.
+//! The *layout* of a cluster: its first regions, and the disks on which they are created. A random *instance id*
+//! identifies each disk.
 //!
 //! The first regions are fixed before any of them runs:
 //! 1. Each store asks for its part, with the instance id of its disk.
@@ -14,7 +15,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use types::{InstanceId, KeyRange, Peer, RegionDescriptor, RegionEpoch, RegionId, StoreId};
 
-/// The regions that a cluster was born with, and the disks that they were made for.
+/// The first regions of a cluster, and the disks that they were made for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Layout {
     /// The stores and the instances of their disks.
@@ -24,7 +25,7 @@ pub struct Layout {
 }
 
 impl Layout {
-    /// How many ids a layout takes: for each region its own and one for each peer.
+    /// Returns how many ids a layout takes: one for each region, and one for each peer.
     pub(crate) fn ids_needed(regions: usize, replicas: usize) -> u64 {
         (regions * (replicas + 1)) as u64
     }
@@ -56,7 +57,7 @@ impl Layout {
         Self { members, regions }
     }
 
-    /// The regions that are made on a store: those that have a peer there, if the layout was made for it.
+    /// Returns the regions that a store must create: those with a peer there, if the store is a member of the layout.
     pub fn regions_of(&self, store: StoreId) -> impl Iterator<Item = &RegionDescriptor> {
         let is_member = self.members.contains_key(&store);
         self.regions.iter().filter(move |region| is_member && region.peer_on(store).is_some())

@@ -1,4 +1,8 @@
-//! The durable part of the coordinator's state, as it is in memory.
+//! The durable part of the coordinator's state, in the form that it has in memory.
+//!
+//! The *layout* is the set of a cluster's first regions. A *barrier* is a service GC safe point. The *system region*
+//! holds the records of a coordinator that runs inside the stores. A *rebuild* replaces a damaged store by a new one on
+//! the same server, and needs the cluster's only *permit*.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,10 +24,10 @@ use crate::records::layout::Layout;
 use crate::records::record::{ClusterRecord, Level, RawRecord, Record};
 use crate::records::scheduling::Scheduling;
 
-/// Space for the records of which there are only a few: cluster, claim, bounds, empty layout, safe points and pauses.
+/// An allowance for the size of the few small records: cluster, claim, bounds, empty layout, safe points and pauses.
 const FIXED_RECORDS_BYTES: usize = 1 << 10;
 
-/// Everything durable. Cheap to clone: an update works on a copy, which takes the original's place once it is
+/// The whole durable state. It is cheap to clone: an update works on a copy, which replaces the original once it is
 /// written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Meta {
@@ -35,12 +39,12 @@ pub(crate) struct Meta {
     pub(crate) stores: BTreeMap<StoreId, Arc<StoreRecord>>,
     pub(crate) layout: Option<Arc<Layout>>,
     pub(crate) safe_points: SafePoints,
-    /// By name, expired ones included. Shared, because each write copies the state.
+    /// The barriers by name, including expired ones. The map is shared, because each write clones the state.
     pub(crate) barriers: Arc<BTreeMap<Bytes, Barrier>>,
-    /// Settings of placement that people changed, by name.
+    /// The settings of placement that people have changed, by name.
     pub(crate) settings: BTreeMap<String, String>,
     pub(crate) scheduling: Scheduling,
-    /// By the damaged store.
+    /// The records of rebuilds and drains, by the id of the damaged store.
     pub(crate) rebuilds: BTreeMap<StoreId, RebuildRecord>,
     /// See [`Record::Founding`].
     pub(crate) is_founding: bool,
@@ -48,17 +52,17 @@ pub(crate) struct Meta {
     pub(crate) sealed: Option<RegionDescriptor>,
 }
 
-/// What the region held when it was loaded.
+/// The decoded records of the coordinator's region.
 #[derive(Debug, Default)]
 pub(crate) struct Loaded {
-    /// The last claim.
+    /// The term in the claim record, which each new leader writes before it loads the records.
     pub(crate) claim: Option<Term>,
-    /// The state; `None` when the cluster is fresh.
+    /// The state, or `None` if the region has no record of a cluster yet.
     pub(crate) meta: Option<Meta>,
 }
 
 impl Meta {
-    /// The size of the records in a system region, or a little more (C1).
+    /// Returns the size that the records have in a system region, or a little more (C1).
     pub(crate) fn record_bytes(&self) -> usize {
         let stores = self.stores.values().map(|store| Record::Store((**store).clone()));
         let settings = self.settings.iter().map(|(name, value)| Record::Setting(name.clone(), value.clone()));
@@ -67,13 +71,14 @@ impl Meta {
         let rebuilds = self.rebuilds.values().cloned().map(Record::Rebuild);
         let others: usize =
             stores.chain(settings).chain(evictions).chain(rules).chain(rebuilds).map(|record| record.bytes()).sum();
-        // Barriers may be many, so they are not encoded. Each has its name in key and value.
+        // There may be many barriers, so compute their size without encoding them. Each has its name in its key and in
+        // its value.
         let nameless = Record::Barrier(Bytes::new(), Barrier { at: Timestamp::ZERO, expires_unix_ms: 0 }).bytes();
         let barriers: usize = self.barriers.keys().map(|name| nameless + 2 * name.len()).sum();
         FIXED_RECORDS_BYTES + others + barriers + self.policy.bytes.len()
     }
 
-    /// A store that was not removed.
+    /// Returns the record of a store that is not removed.
     ///
     /// # Errors
     /// `StoreNotFound` or `StoreTombstone`.
@@ -82,7 +87,7 @@ impl Meta {
         if record.is_live() { Ok(record) } else { Err(CoordinatorError::StoreTombstone { store }) }
     }
 
-    /// Stores that were not removed, by id.
+    /// Returns the stores that are not removed, in the order of their ids.
     pub(crate) fn live_stores(&self) -> impl Iterator<Item = &Arc<StoreRecord>> {
         self.stores.values().filter(|record| record.is_live())
     }
@@ -96,7 +101,7 @@ impl Meta {
     ) -> Result<(), CoordinatorError> {
         let cluster = placement.cluster();
         let is_exclusive = cluster.store(store).is_some_and(|known| known.is_exclusive());
-        // Only a rule with constraints puts replicas on exclusive stores.
+        // An exclusive store is reserved by a label. Only a placement rule with label constraints puts replicas there.
         let places = |has_constraints: bool| {
             let others = self.others_up(store).filter_map(|other| cluster.store(other));
             let others = others.filter(|other| is_exclusive || has_constraints || !other.is_exclusive());
@@ -119,39 +124,39 @@ impl Meta {
         Ok(())
     }
 
-    /// The other stores that were not told to leave.
+    /// Returns all stores except `store` that are neither leaving nor removed.
     pub(crate) fn others_up(&self, store: StoreId) -> impl Iterator<Item = StoreId> {
         let up = self.live_stores().filter(|record| record.state == StoreState::Up);
         up.map(|record| record.description.id).filter(move |other| *other != store)
     }
 
-    /// The rebuild that has the cluster's permit (H5).
+    /// Returns the rebuild that has the cluster's permit (H5).
     pub(crate) fn permit(&self) -> Option<&RebuildRecord> {
         self.rebuilds.values().find(|rebuild| rebuild.stage == RebuildStage::Permitted)
     }
 
-    /// Whether a store has the permit.
+    /// Returns whether a store has the permit for its rebuild.
     pub(crate) fn is_permitted(&self, store: StoreId) -> bool {
         self.rebuilds.get(&store).is_some_and(|rebuild| rebuild.stage == RebuildStage::Permitted)
     }
 
-    /// The rebuild that has made a store.
+    /// Returns the rebuild in which `store` has replaced a damaged store.
     pub(crate) fn origin_of(&self, store: StoreId) -> Option<&RebuildRecord> {
         self.rebuilds.values().find(|rebuild| rebuild.successor == Some(store))
     }
 
-    /// Whether a recovery has banned any store (U11).
+    /// Returns whether an unsafe recovery has banned any store (U11).
     pub(crate) fn has_bans(&self) -> bool {
         self.stores.values().any(|record| record.is_banned())
     }
 
-    /// The disks that have asked for the layout.
+    /// Returns the stores that have asked for the layout, with the instance ids of their disks.
     pub(crate) fn joined(&self) -> BTreeMap<StoreId, InstanceId> {
         self.live_stores().filter_map(|record| Some((record.description.id, record.instance?))).collect()
     }
 
-    /// How many disks must have asked before the layout is made: the configuration may have changed since the number of
-    /// replicas was written down.
+    /// Returns how many stores must have asked before the layout is made. The result is at least the recorded number of
+    /// replicas, because the configuration may have changed since that was recorded.
     pub(crate) fn expected_stores(&self, config: &CoordinatorConfig) -> usize {
         config.expected_stores.max(self.cluster.replicas as usize)
     }
@@ -164,15 +169,16 @@ impl Meta {
         Err(CoordinatorError::NotBootstrapped { joined: self.joined().len(), expected: self.expected_stores(config) })
     }
 
-    /// How regions are placed: as configured, but with the replicas that the cluster was made with, and with what
-    /// people changed since.
+    /// Returns the settings of placement: the configured ones, but with the number of replicas with which the cluster
+    /// was made, and with all that people have changed since.
     ///
     /// # Errors
-    /// `Failed` when a change was written by a build that knows more.
+    /// `Failed` if a newer build has written a setting that this build does not know or allow.
     pub(crate) fn placement(&self, config: &CoordinatorConfig) -> Result<PlacementConfig, CoordinatorError> {
         let mut placement =
             PlacementConfig { max_replicas: self.cluster.replicas as usize, ..config.placement.clone() };
-        // In the order of the list: a level of isolation comes after the labels.
+        // Apply the settings in the order of `SETTINGS`, because the isolation level is valid only after its label is
+        // set.
         for name in SETTINGS {
             if let Some(value) = self.settings.get(name) {
                 placement.set(name, value).map_err(|error| CoordinatorError::Failed { cause: error.to_string() })?;
@@ -184,29 +190,30 @@ impl Meta {
         }
     }
 
-    /// The time by which barriers expire. By a wall clock that is set back, a store's barrier would stop all collection
-    /// for as long. So only raw clusters, whose safe points need not be timestamps, go by the wall clock.
+    /// Returns the time by which barriers expire: that of the TSO, which never goes back. If the wall clock counted and
+    /// were set back, a store's barrier would stop all GC for that long. Only a raw cluster uses the wall clock,
+    /// because its safe points need not be timestamps.
     pub(crate) fn barrier_time_ms(&self, unix_ms: u64, present: Timestamp) -> u64 {
         if self.cluster.kind == ClusterKind::Raw { unix_ms } else { present.physical_ms() }
     }
 
-    /// The barriers that have not expired, by name.
+    /// Returns the barriers that have not expired, ordered by name.
     pub(crate) fn live_barriers(&self, unix_ms: u64) -> impl Iterator<Item = (&Bytes, &Barrier)> {
         self.barriers.iter().filter(move |(_, barrier)| !barrier.is_expired(unix_ms))
     }
 
-    /// The one of them with the smallest timestamp.
+    /// Returns the barrier with the smallest timestamp among those that have not expired.
     pub(crate) fn oldest_barrier(&self, unix_ms: u64) -> Option<(&Bytes, &Barrier)> {
         self.live_barriers(unix_ms).min_by_key(|(_, barrier)| barrier.at)
     }
 
-    /// The oldest version that a store of the cluster runs.
+    /// Returns the oldest version that a store of the cluster runs.
     pub(crate) fn version(&self) -> Option<Version> {
         self.live_stores().filter_map(|record| record.description.version.parse().ok()).min()
     }
 }
 
-/// Reads everything that the region holds. Pauses go on from `now`.
+/// Decodes all records of the coordinator's region. The remaining time of each scheduler's pause counts from `now`.
 ///
 /// # Errors
 /// `Failed` when a record is damaged or unknown, or records contradict each other.
@@ -255,7 +262,7 @@ pub(crate) fn load(records: &[RawRecord], now: Instant) -> Result<Loaded, Coordi
     Ok(loaded)
 }
 
-/// The layout's records were written together: all of them are there, or none.
+/// Builds the layout from its records. They were written in one batch, so either all of them exist or none.
 fn join_layout(
     head: Option<(BTreeMap<StoreId, InstanceId>, u32)>,
     mut regions: Vec<RegionDescriptor>,

@@ -21,11 +21,12 @@ use crate::contract::store_info::{StoreDescription, StoreRecord, instance};
 /// The version of the records in this module.
 pub const COORDINATOR_FORMAT_VERSION: u8 = 1;
 
-/// The version of the cluster record if the cluster is not raw. Older builds refuse it (T21).
+/// The format version of the cluster record if the cluster is not raw. Older builds refuse this version, so they cannot
+/// serve transactional keys as raw ones (T21).
 const KIND_VERSION: u8 = 2;
-/// The version of safe points that have a history point (E15).
+/// The format version of safe points that have a history point: the GC safe point of the etcd port's keys (E15).
 const HISTORY_VERSION: u8 = 2;
-/// The version of safe points that have a role (M8).
+/// The format version of safe points that also have the cluster's role, primary or standby (M8).
 const ROLE_VERSION: u8 = 3;
 
 const CLUSTER_TAG: u8 = 0x01;
@@ -47,7 +48,7 @@ const LEVEL_TAG: u8 = 0x10;
 const POLICY_TAG: u8 = 0x11;
 const REBUILD_TAG: u8 = 0x12;
 
-/// The milliseconds of a pause without an end.
+/// The stored number of milliseconds for a pause that lasts until the scheduler is resumed.
 const UNTIL_RESUMED_MS: u64 = u64::MAX;
 
 /// A key and its value.
@@ -62,25 +63,25 @@ pub enum RecordWrite {
     Delete(Bytes),
 }
 
-/// The cluster's identity; written once, and once more when an open cluster gets its kind.
+/// The cluster's identity. It is written once, and once more when an undecided (open) cluster gets its kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClusterRecord {
-    /// Its id.
+    /// The cluster's id.
     pub id: ClusterId,
     /// How many replicas a region has.
     pub replicas: u32,
-    /// When it was made, in milliseconds since the Unix epoch.
+    /// When the cluster was made, in milliseconds since the Unix epoch.
     pub created_unix_ms: u64,
     /// The kind of data that the cluster stores.
     pub kind: ClusterKind,
 }
 
-/// The two steps of a cluster's level (C17).
+/// A cluster's level: its cluster version, which gates new features. An upgrade raises it in two steps (C17).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Level {
-    /// The stores write this level to their disks.
+    /// The level that the stores must write to their disks.
     pub demanded: u32,
-    /// All stores have done so, and features may rely on it.
+    /// The level that all stores have written. Features may rely on this one.
     pub reached: u32,
 }
 
@@ -90,59 +91,61 @@ impl Level {
     }
 }
 
-/// Everything that can lie in the coordinator's region.
+/// A decoded record of the coordinator's region.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
     /// The cluster's identity.
     Cluster(ClusterRecord),
-    /// The term of the newest leadership that claimed the region (D16).
+    /// The term of the newest leader. Each leader writes this record before it loads the others, so that the load sees
+    /// all earlier writes (D16).
     Claim(Term),
-    /// All timestamps that were given away have a physical part below it, in milliseconds.
+    /// An upper bound, in milliseconds: the physical part of each given timestamp lies below it.
     TimestampBound(u64),
-    /// All ids that were given away are at or below it.
+    /// An upper bound: each given id lies at or below it.
     IdBound(u64),
     /// A store.
     Store(StoreRecord),
-    /// The disks that the layout was made for, and how many regions it has.
+    /// The head of the *layout*, which is the set of the cluster's first regions.
     Layout {
-        /// Stores and instances.
+        /// The stores for which the layout was made, with the instance ids of their disks.
         members: BTreeMap<StoreId, InstanceId>,
-        /// How many [`Record::LayoutRegion`]s belong to it.
+        /// How many [`Record::LayoutRegion`]s belong to the layout.
         regions: u32,
     },
     /// A region of the layout.
     LayoutRegion(RegionDescriptor),
     /// The cluster's safe points.
     SafePoints(SafePoints),
-    /// A barrier with its name.
+    /// A barrier (a service GC safe point) with its name.
     Barrier(Bytes, Barrier),
-    /// A setting of placement that people changed: its name and its text.
+    /// A setting of placement that a person has changed: its name and its value.
     Setting(String, String),
     /// A scheduler is paused. The time that remains is rounded up to milliseconds.
     Pause(Scheduler, Pause),
-    /// A store is to lead no region.
+    /// A store is evicted: it must lead no region.
     Eviction(StoreId),
-    /// A rule for a key range (B8).
+    /// A placement rule for a key range (B8).
     Rule(Rule),
     /// The cluster was founded on one store, and its regions have not had all their voters yet. Clients get no route.
     Founding,
-    /// The single coordinator has given its records to this system region, for good.
+    /// The coordinator has moved from its own process into the stores. It has given its records to this region, the
+    /// *system region*, for good.
     Sealed(RegionDescriptor),
     /// The cluster's level, if it is above 0 (C17).
     Level(Level),
-    /// The users and roles, from their first change on.
+    /// The users and roles. The record exists from their first change on.
     Policy(PolicyRecord),
-    /// The rebuild of a damaged store (H5).
+    /// The repair of a damaged store (H5).
     Rebuild(RebuildRecord),
 }
 
-/// The key of a barrier: `09 | name`.
+/// Returns the key of a barrier: `09 | name`.
 pub fn barrier_key(name: &[u8]) -> Bytes {
     [&[BARRIER_TAG], name].concat().into()
 }
 
 impl Record {
-    /// The record's key: a tag, and for records of which there are several, an id.
+    /// Returns the record's key: a tag, followed by an id or a name if there can be several records with that tag.
     pub fn key(&self) -> Bytes {
         let key = Writer::default().u8(self.tag());
         match self {
@@ -189,8 +192,8 @@ impl Record {
         }
     }
 
-    /// The record's bytes: version, tag, fields, checksum. The tag is in there once more, so that a record under
-    /// another's key is noticed.
+    /// Returns the record's value: version, tag, fields and checksum. The value repeats the key's tag, so that a value
+    /// under the wrong key is noticed.
     pub fn encode(&self) -> Bytes {
         let record = Writer::record(self.version()).u8(self.tag());
         let record = match self {
@@ -230,22 +233,22 @@ impl Record {
         record.seal(crc32fast::hash).into()
     }
 
-    /// What the record adds to the size of a system region (C1).
+    /// Returns what the record adds to the size of a system region, which has a size limit (C1).
     pub fn bytes(&self) -> usize {
         types::system::record_bytes(&self.key(), &self.encode())
     }
 
-    /// The key and the value.
+    /// Returns the key and the value.
     pub fn raw(&self) -> RawRecord {
         (self.key(), self.encode())
     }
 
-    /// The write that puts the record where it belongs.
+    /// Returns the write that stores the record.
     pub fn put(&self) -> RecordWrite {
         RecordWrite::Put(self.key(), self.encode())
     }
 
-    /// The write that removes the record.
+    /// Returns the write that removes the record.
     pub fn delete(&self) -> RecordWrite {
         RecordWrite::Delete(self.key())
     }

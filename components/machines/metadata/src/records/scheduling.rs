@@ -1,5 +1,6 @@
-//! The pauses, evictions and rules that people have set. Each has a record while it holds, and none afterwards, because
-//! an earlier release stops at a record that it does not know.
+//! The pauses of schedulers, the evictions of leaders from stores, and the placement rules that people have set. Each
+//! has a record only while it is in force, because an earlier release refuses to serve if it finds a record that it
+//! does not know.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,12 +14,12 @@ use crate::contract::notice::Notice;
 use crate::contract::pause::{MAX_PAUSE, Pause, RunningPause};
 use crate::records::record::{Record, RecordWrite};
 
-/// A part of the durable state. A method that changes it pushes the writes of the change.
+/// The part of the durable state that controls scheduling. Each method that changes it pushes the records to `writes`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Scheduling {
     pub(crate) pauses: BTreeMap<Scheduler, RunningPause>,
     pub(crate) evicted: BTreeSet<StoreId>,
-    /// By id. Shared, because each write copies the state.
+    /// The placement rules by id. The map is shared, because each write clones the state.
     pub(crate) rules: Arc<BTreeMap<String, Rule>>,
 }
 
@@ -52,12 +53,12 @@ impl Scheduling {
         }
     }
 
-    /// Whether [`count_down`](Self::count_down) has something to write.
+    /// Returns whether [`count_down`](Self::count_down) has something to write.
     pub(crate) fn is_due(&self, now: Instant) -> bool {
         self.pauses.values().any(|pause| pause.is_due(now))
     }
 
-    /// Ends the pauses that are over, and writes down how long the others still last.
+    /// Ends the pauses that are over, and writes the remaining time of the others if that is due.
     pub(crate) fn count_down(&mut self, now: Instant, writes: &mut Vec<RecordWrite>) {
         for (scheduler, pause) in self.pauses.clone() {
             if pause.is_over(now) {
@@ -80,7 +81,7 @@ impl Scheduling {
         }
     }
 
-    /// Adds or replaces rules by id: all of them, or none (B8).
+    /// Adds or replaces rules by id. Either all rules are set, or none (B8).
     pub(crate) fn set_rules(
         &mut self,
         rules: Vec<Rule>,
@@ -110,16 +111,16 @@ impl Scheduling {
         Ok(())
     }
 
-    /// The rules as placement takes them.
+    /// Returns the rules in the form that placement takes.
     ///
     /// # Errors
-    /// `Failed` when they were written by a build that allows more.
+    /// `Failed` if a newer build has written rules that this build does not allow.
     pub(crate) fn checked_rules(&self) -> Result<Rules, CoordinatorError> {
         Rules::new(self.rules.values().cloned().collect())
             .map_err(|error| CoordinatorError::Failed { cause: format!("it holds rules that it cannot use ({error})") })
     }
 
-    /// Puts into force all that differs from `before`.
+    /// Tells placement of everything that differs from `before`, and pushes a log notice for each difference.
     pub(crate) fn put_into_force(&self, before: &Self, placement: &mut Placement, notices: &mut Vec<Notice>) {
         if !self.pauses.keys().eq(before.pauses.keys()) {
             placement.set_paused(self.pauses.keys().copied().collect());
