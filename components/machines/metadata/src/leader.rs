@@ -1,5 +1,12 @@
 //! The state that exists only while the coordinator leads: the loaded records, the reports of heartbeats, and the
 //! waiting callers.
+//!
+//! Timestamps and ids are served from memory, up to durable *bounds*. A request that changes records waits in a queue.
+//! `plan_write` turns the queue into one write, and `adopt` makes the result visible once that write is durable.
+//!
+//! A *hosted* coordinator runs inside a store, and keeps its records in the *system region*. The *single* coordinator
+//! is a process of its own. A cluster is being *founded* while its first regions still lack voters. A cluster is *open*
+//! until it is decided whether it holds raw or transactional keys.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -29,10 +36,11 @@ use crate::records::record::{ClusterRecord, Level, Record, RecordWrite};
 use crate::records::scheduling::Scheduling;
 use crate::repair::{Facts, Repairs};
 
-/// Most timestamp requests that wait for the bound to be moved.
+/// The most timestamp requests that may wait for a higher bound.
 const MAX_WAITING_TIMESTAMPS: usize = 16 << 10;
 
-/// How often it is said that a store cannot be emptied, or that repairs find no store.
+/// The least time between two log messages that a leaving store cannot be emptied, or that regions find no store for a
+/// new replica.
 const STALL_TOLD_EVERY: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
@@ -42,7 +50,7 @@ struct WaitingTimestamps {
     reply: Reply<Timestamp>,
 }
 
-/// A write that is worked out: what to write, the state after it, and the answers that wait for it.
+/// A prepared write: the records to write, the state after the write, and the answers that wait for it.
 #[derive(Debug)]
 pub(crate) struct Plan {
     pub(crate) writes: Vec<RecordWrite>,
@@ -50,39 +58,40 @@ pub(crate) struct Plan {
     pub(crate) held: Vec<Held>,
 }
 
-/// A leadership's state.
+/// The state of the coordinator during one leadership.
 #[derive(Debug)]
 pub(crate) struct Leader {
     pub(crate) term: Term,
-    /// `None` for the single coordinator.
+    /// Which new stores a hosted coordinator admits. `None` for the single coordinator.
     pub(crate) admission: Option<Admission>,
     pub(crate) meta: Meta,
-    /// The routes of a cluster that is being founded: none.
+    /// An empty table, which serves as the routes of a cluster that is being founded.
     pub(crate) no_routes: RegionTable,
-    /// Whether the last tick found that the founding can end.
+    /// Whether the last tick found that all regions have their voters, so that the founding can end.
     is_founded: bool,
     pub(crate) heard: BTreeMap<StoreId, Heard>,
-    /// When it began: stores that have not reported since count as heard of then.
+    /// When this leadership began. A store that has not reported since counts as last heard at this time.
     pub(crate) since: Instant,
-    /// What was given away and not counted yet.
+    /// The ids and timestamps that were given since the driver last took these counters for its metrics.
     pub(crate) totals: Totals,
     pub(crate) placement: Placement,
     pub(crate) repairs: Repairs,
-    /// Commands that are not the answer to a heartbeat.
+    /// Commands for regions that are sent at once, and not as the answer to a heartbeat.
     pub(crate) commands: Vec<RegionCommand>,
-    /// When the log was last told of regions that find no store.
+    /// When the log last warned of regions that find no store for a new replica.
     unplaced_told: Option<Instant>,
-    /// The notices of this step.
+    /// The log messages of the present step.
     pub(crate) notices: Vec<Notice>,
-    /// What was told last of each store that is not trusted.
+    /// The last logged state of each store that is slow, or is not trusted again yet.
     slowness_told: BTreeMap<StoreId, Slowness>,
-    /// Empty stores that the write under way removes. Placement takes them as leaving.
+    /// The empty stores that the write under way removes. Placement treats them as leaving, so they get no new peer.
     closed: Vec<StoreId>,
-    /// Why it must not go on: a store knows of more than was ever given away here.
+    /// Set when a store knows higher bounds than this coordinator. The records are then out of date, and the machine
+    /// must stop, or it would give ids twice.
     pub(crate) outdated: Option<CoordinatorError>,
-    /// What the stores say of merges.
+    /// The settings for region merges that follow from the stores' heartbeats.
     merges: StoreMerges,
-    /// When that was told last of each store that leaves.
+    /// For each leaving store, when the log last warned that it cannot be emptied.
     stall_told: BTreeMap<StoreId, Instant>,
     pub(crate) oracle: TimestampOracle,
     /// Whether the timestamps were far ahead of the clock at the last tick.
@@ -95,11 +104,11 @@ pub(crate) struct Leader {
 
 impl Leader {
     /// Continues from the loaded records, or begins a new cluster. Returns the write that must be durable before the
-    /// coordinator serves: the bound for timestamps and, for a new cluster, its identity. An open cluster takes the
-    /// configured kind with it.
+    /// coordinator serves: the bound for timestamps and, for a new cluster, its identity. The same write gives an open
+    /// cluster the configured kind.
     ///
     /// # Errors
-    /// `Failed` when its settings cannot be read, or a hosted coordinator finds no cluster (C3).
+    /// `Failed` if the stored settings cannot be read, or if a hosted coordinator finds no record of a cluster (C3).
     pub(crate) fn open(
         config: &CoordinatorConfig,
         admission: Option<Admission>,
@@ -226,7 +235,8 @@ impl Leader {
         }
     }
 
-    /// Sets the pace of the timestamps, and tells when they have come far ahead of the clock (T17).
+    /// Keeps the timestamps advancing while the wall clock is behind, and logs when they have come far ahead of that
+    /// clock (T17).
     pub(crate) fn follow_clock(&mut self, at: Moment) {
         if self.meta.cluster.kind != ClusterKind::Raw {
             self.oracle.keep_pace(at);
@@ -238,7 +248,7 @@ impl Leader {
         self.is_far_ahead = lead > FAR_AHEAD;
     }
 
-    /// Notes a change in how far a store is trusted (B7).
+    /// Logs when a store has become slow, or has recovered (B7).
     fn follow_slowness(&mut self, now: Instant, store: StoreId) {
         let slowness = self.placement.slowness(now, store);
         let told = match slowness {
@@ -250,7 +260,8 @@ impl Leader {
         }
     }
 
-    /// Requests that wait are served first: their order is the order of their timestamps.
+    /// Answers a request for timestamps, or queues it. Waiting requests are served first, so timestamps follow the
+    /// order of the requests.
     fn take_timestamps(&mut self, at: Moment, count: u32, reply: Reply<Timestamp>) -> Option<Answer> {
         if !(1..=MAX_TIMESTAMPS).contains(&count) {
             let error = CoordinatorError::Count { what: "timestamps", count, limit: MAX_TIMESTAMPS };
@@ -268,7 +279,7 @@ impl Leader {
         None
     }
 
-    /// A batch, or `None` when it must wait for a larger bound.
+    /// Takes a batch of timestamps. Returns `None` if the batch must wait for a higher bound.
     fn next_timestamps(&mut self, count: u32, at: Moment) -> Option<Result<Timestamp, CoordinatorError>> {
         let outcome = self.oracle.take(count, at, self.meta.timestamp_bound_ms).transpose()?;
         if outcome.is_ok() {
@@ -280,8 +291,9 @@ impl Leader {
     fn store_heartbeat(&mut self, at: Moment, mut stats: StoreStats) -> Result<StoreAnswer, CoordinatorError> {
         let store = StoreId(stats.store_id);
         let load = load(&stats);
-        // Only members report, so after a recovery a store without a record was lost. Membership lists stop such a
-        // store where there are any (U11).
+        // Only members of the cluster send heartbeats. So after an unsafe recovery, a store without a record is one
+        // that was lost. Under a hosted coordinator, the stores' membership lists stop such a store. The single
+        // coordinator must do that here (U11).
         let is_lost = || self.admission.is_none() && self.meta.has_bans();
         if self.meta.stores.get(&store).map_or_else(is_lost, |record| record.is_banned()) {
             return Err(CoordinatorError::StoreBanned { store });
@@ -297,13 +309,14 @@ impl Leader {
         let soundness = stats.soundness.take().unwrap_or_default();
         let is_shut = soundness.server.as_ref().is_some_and(|server| server.is_shut);
         let repair = self.follow_repairs(at, &stats, soundness);
-        // Such a store votes no more, so it must not count as connected. Nor has it counted its peers (C11).
+        // A damaged store whose engines are shut only asks for its rebuild. It votes no more, so it must not count as
+        // connected. It has not counted its peers either, so it must not count as empty (C11).
         if is_shut {
             return Ok(StoreAnswer { state, cluster_version: String::new(), bounds, level, reached_level, repair });
         }
         let higher = stats.known_bounds.map(Bounds::from).filter(|known| known.max(bounds) != bounds);
         if let Some(known) = higher.filter(|known| self.is_successor() && known.ids <= bounds.ids) {
-            // U7: the lost coordinator has given later timestamps than the recovery knew of.
+            // The lost coordinator gave later timestamps than the unsafe recovery knew of. Continue above them (U7).
             self.oracle.pass(Timestamp::from_parts(believed(known.timestamps_ms), 0));
         } else if let Some(known) = higher {
             let cause = format!(
@@ -327,7 +340,7 @@ impl Leader {
         Ok(StoreAnswer { state, cluster_version, bounds, level, reached_level, repair })
     }
 
-    /// Takes what a heartbeat says about damage (H2, H5).
+    /// Handles what a heartbeat says about damaged files, and returns that part of the answer (H2, H5).
     fn follow_repairs(&mut self, at: Moment, stats: &StoreStats, soundness: Soundness) -> Repair {
         let store = StoreId(stats.store_id);
         let address = &self.meta.stores[&store].description.address;
@@ -339,7 +352,7 @@ impl Leader {
         let facts = Facts { at, meta: &self.meta, placement: &self.placement, is_hosted: self.admission.is_some() };
         let mut changes = Vec::new();
         let repair = self.repairs.hear(facts, self.term, (stats, soundness), &mut changes);
-        // The next heartbeat asks again for what finds no place.
+        // Changes that do not fit into the queue are dropped. The next heartbeat produces them again.
         for (store, change) in changes.into_iter().take(self.most_changes.saturating_sub(self.changes.len())) {
             self.changes.push_back((at, Change::Repair { store, change, reply: Reply::new(drop) }));
         }
@@ -347,12 +360,14 @@ impl Leader {
         repair
     }
 
-    /// Whether a recovery has made this system region. The terms of a successor begin at its version (U7).
+    /// Returns whether an unsafe recovery has made this system region. The terms of such a region begin at its epoch's
+    /// version, which is at least `RECOVERY_FENCE_STEP` (U7).
     fn is_successor(&self) -> bool {
         self.admission.is_some() && self.term.0 >= RECOVERY_FENCE_STEP
     }
 
-    /// Regions merge while every store of the cluster has said that it understands merges.
+    /// Updates the settings for merges. Regions merge only while every store of the cluster has said that it supports
+    /// merges.
     fn follow_merges(&mut self, now: Instant) {
         let said =
             |record: &Arc<StoreRecord>| self.heard.get(&record.description.id).and_then(|heard| heard.stats.merges);
@@ -375,8 +390,9 @@ impl Leader {
         }
     }
 
-    /// A bound of the ids that every store which is connected has on disk. Stores of older releases keep no bound and
-    /// do not count. If there are no other stores, the coordinator waits for none.
+    /// Returns a bound of the ids that every connected store has on disk. Stores of older releases keep no bound and do
+    /// not count. If only such stores are connected, returns `u64::MAX`, so the coordinator waits for none. If no store
+    /// is connected, returns 0.
     fn known_ids(&self, now: Instant) -> u64 {
         let is_connected = |heard: &&Heard| now.since(heard.now) <= DISCONNECTED_AFTER;
         let mut connected = self.heard.values().filter(is_connected).map(|heard| heard.stats.known_bounds).peekable();
@@ -395,7 +411,8 @@ impl Leader {
         self.meta.check_bootstrapped(config)?;
         self.meta.live_store(report.leader.store_id)?;
         let region = report.id();
-        // A late report of an earlier leader may lack a voter, whose store would then look empty (C11).
+        // Refuse a late report from an earlier leader of the system region. It may lack a voter, whose store would then
+        // look empty (C11).
         if report.is_system() && self.admission.is_some() && report.term < self.term {
             let reported = report.term.0;
             let known = self.term.0;
@@ -421,7 +438,7 @@ impl Leader {
         Ok(self.placement.admin_request(at.now, region, admin_request, &mut take, &mut self.commands)?)
     }
 
-    /// Asks for the end of stores that leave and are empty (C11).
+    /// Queues the final removal of each leaving store that has become empty (C11).
     fn bury(&mut self, at: Moment) {
         let leaving = self.meta.live_stores().filter(|record| record.is_leaving());
         let leaving: Vec<StoreId> = leaving.map(|record| record.description.id).collect();
@@ -435,7 +452,7 @@ impl Leader {
         }
     }
 
-    /// Notes which stores should be emptied and are not, of those of which that was not said lately.
+    /// Logs the leaving stores that cannot be emptied, each at most once in `STALL_TOLD_EVERY`.
     fn look_for_stalls(&mut self, now: Instant) {
         let meta = &self.meta;
         self.stall_told.retain(|store, _| meta.stores.get(store).is_some_and(|known| known.is_leaving()));
@@ -452,9 +469,9 @@ impl Leader {
         }
     }
 
-    /// Notes the repairs that find no store, unless that was said lately.
+    /// Logs the regions that need a new replica and find no store for it, at most once in `STALL_TOLD_EVERY`.
     fn look_for_unplaced(&mut self, now: Instant) {
-        // The other stores of a new cluster are about to join.
+        // Do not warn in a new cluster, whose other stores are about to join.
         let is_early = self.meta.is_founding && now.since(self.since) < STALL_TOLD_EVERY;
         if !is_early && self.unplaced_told.is_none_or(|told| now.since(told) >= STALL_TOLD_EVERY) {
             let unplaced = self.placement.unplaced();
@@ -468,7 +485,8 @@ impl Leader {
         self.changes.iter().any(|(_, change)| asks(change))
     }
 
-    /// Works out the next write, if something waits for one, a bound is near, or the record of a pause is due.
+    /// Prepares the next write. Returns `None` unless a request waits for a write, a bound is nearly reached, the
+    /// founding can end, or the record of a scheduler's pause is due.
     pub(crate) fn plan_write(&mut self, config: &CoordinatorConfig, latest: Moment) -> Option<Plan> {
         let bound_ms = self.meta.timestamp_bound_ms;
         let needs_bound = !self.waiting.is_empty() || self.oracle.bound_is_low(latest, bound_ms);
@@ -510,7 +528,8 @@ impl Leader {
             meta_update.end_founding();
         }
         meta_update.meta.scheduling.count_down(latest.now, &mut meta_update.writes);
-        // A seal is the last change of its write: a later one could remove a store that the seal has made a voter.
+        // A seal moves the single coordinator into the stores, and must be the last change of its write. A later change
+        // could remove a store that the seal has made a voter of the system region.
         let batch = self.changes.len().min(config.capacities.coordinator_batch);
         let seal = self.changes.iter().take(batch).position(|(_, change)| matches!(change, Change::Seal { .. }));
         let count = seal.map_or(batch, |seal| seal + 1);
@@ -521,8 +540,9 @@ impl Leader {
         Some(Plan { writes, meta, held })
     }
 
-    /// An empty store is removed by one write, without a time in which it leaves. The store is also the first choice
-    /// of the schedulers, and must get no peer while the write is under way (C11).
+    /// Keeps new peers off the empty stores that the planned write removes (C11). Such a store goes from up to removed
+    /// in one write, and is never in the state of leaving. As it is empty, the schedulers would choose it first while
+    /// the write is under way.
     fn close_removed(&mut self, now: Instant, after: &Meta) {
         for record in self.meta.live_stores().filter(|record| !record.is_leaving()) {
             let store = record.description.id;
@@ -533,14 +553,14 @@ impl Leader {
         }
     }
 
-    /// The planned write was refused: the stores that it would have removed take peers again.
+    /// Undoes `close_removed` after the planned write was refused: those stores may get peers again.
     pub(crate) fn abandon_plan(&mut self, now: Instant) {
         for store in self.closed.drain(..) {
             self.placement.set_store(now, store, &self.meta.stores[&store].description.labels, false);
         }
     }
 
-    /// Shows what was written, and serves the timestamp requests that waited for it.
+    /// Makes the state of a successful write visible, and serves the timestamp requests that waited for the write.
     pub(crate) fn adopt(&mut self, config: &CoordinatorConfig, now: Instant, meta: Meta, answers: &mut Vec<Answer>) {
         assert!(meta.timestamp_bound_ms >= self.meta.timestamp_bound_ms, "the bound of the timestamps only grows");
         assert!(meta.id_bound >= self.meta.id_bound, "the bound of the ids only grows");
@@ -595,7 +615,7 @@ impl Leader {
     }
 }
 
-/// A store's statistics as placement takes them.
+/// Converts a store's statistics into the form that placement takes.
 fn load(stats: &StoreStats) -> StoreLoad {
     StoreLoad {
         capacity_bytes: stats.capacity,

@@ -1,13 +1,21 @@
 //! The state machine of the coordinator (PD in TiKV): the cluster's identity and stores, ids, timestamps, safe points
 //! and routes.
 //!
+//! For example, a client asks for a timestamp. The machine answers from memory while the timestamp lies below a durable
+//! *bound*. Before the timestamps reach the bound, the machine has a higher bound written. After a crash the next
+//! leader begins at that bound. Without it, a leader with a slow clock could give a timestamp twice.
+//!
 //! [`Machine`] is pure: it takes an [`Input`] and returns [`Effect`]s. It reads no clock (every request and tick
 //! carries its [`Moment`]), starts no thread, draws no random number and does no IO. The crate `coordinator` drives it,
-//! and keeps its records in a region.
+//! and keeps its *records* (keys and values) in a region. A *hosted* coordinator runs inside the store that leads the
+//! *system region*, which holds these records. The *single* coordinator is a process of its own. It is *sealed* when it
+//! has given its records to a system region.
 //!
-//! | durable | learned again from heartbeats |
-//! |---|---|
-//! | the cluster's identity and kind, its stores, its first layout, safe points, barriers, changed settings, pauses, evictions, rules, and the bounds of the given timestamps and ids | regions, leaders, which stores are up, and the operators that follow (`placement`) |
+//! The records hold the cluster's identity and kind (raw, transactional, or still *open*), its stores, its *layout*
+//! (the first regions), the GC safe points, the barriers (service GC safe points), changed settings, pauses of
+//! schedulers, evictions of leaders, placement rules, and the bounds of timestamps and ids. A new leader learns the
+//! rest from heartbeats: the regions, their leaders, and which stores are up. The crate `placement` derives the
+//! operators from that.
 //!
 //! Invariants:
 //! - **D16.** A new leader first writes an entry of its own term. After that entry is applied, the leader reads the
@@ -19,17 +27,19 @@
 //! - Every given timestamp lies below a durable bound, and every given id at or below one. A new leader continues above
 //!   both bounds. So no timestamp or id repeats or goes back, after any crash and with any clock. The stores
 //!   also know both bounds. So a new coordinator that replaces one with a lost disk continues above them too.
-//! - **D14.** The first layout goes only to the disks for which it was made, by instance id, and never to a disk that
-//!   has confirmed its bootstrap.
+//! - **D14.** The first layout goes only to the disks for which it was made, and never to a disk that has confirmed its
+//!   bootstrap. A random *instance id* identifies each disk.
 //! - **C11.** A leaving store is gone only when [`placement::Placement::is_empty`] says so.
-//! - **H5.** One server at a time has the permit to rebuild. It hears so only while no region needs its store.
+//! - **H5.** One server at a time has the permit to replace its damaged store by a new one. The server is told so only
+//!   while no region needs the damaged store for its quorum.
 //! - **T18.** Safe points only advance. They pass no barrier, and every later timestamp lies above them.
-//! - **T21.** Only an open cluster changes its kind, by one write. Only a raw cluster has plain borders.
-//! - A pause, an eviction or a rule has a record only while it holds. Without them, and with the schedulers' settings
-//!   at their defaults, a release without schedulers can read all records.
+//! - **T21.** Only an open cluster changes its kind, by one write. Only a raw cluster has region borders that are not
+//!   encoded keys.
+//! - A pause, an eviction or a rule has a record only while it is in force. Without them, and with the schedulers'
+//!   settings at their defaults, a release without schedulers can read all records.
 //! - Routes and operators come from one table of regions, [`placement::table`], which states its own invariants.
-//! - **C3.** A hosted coordinator never founds a cluster. A sealed coordinator never serves again.
-//! - A founded cluster gives no route until all of its regions have had their voters.
+//! - **C3.** A hosted coordinator never creates a cluster by itself. A sealed coordinator never serves again.
+//! - A cluster that was founded on one store gives clients no route until each region has had all its voters.
 //!
 //! Each part imports only parts below it in this table. Begin to read at [`contract::request`], then [`machine`] and
 //! `leader`.

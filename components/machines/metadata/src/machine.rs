@@ -1,4 +1,5 @@
-//! The machine: the leadership, the one write that is under way, and what follows from the write's result.
+//! The coordinator's state machine: the phases of a leadership, the one write that is under way, and what follows from
+//! the write's result.
 //!
 //! ```text
 //! Idle ── leads ──▶ Claiming ── claim applied ──▶ Loading ── loaded ──▶ Opening ── bound written ──▶ Serving
@@ -8,13 +9,16 @@
 //!
 //! The claim is a write in the leadership's own term. After it is applied, every earlier write is either applied or
 //! will never be. So the linearizable read that follows sees all of them (D16). This read must find this claim. If it
-//! finds another one, another coordinator leads now.
+//! finds another one, another coordinator leads now. Otherwise the leader writes a new *bound*, below which it gives
+//! timestamps from memory, and begins to serve.
 //!
 //! If the leader fails to load the state, it tries again at the next request, which it refuses. After an error of the
-//! state engine, which may be temporary, it waits one second before that. A hosted machine also tries at each tick.
+//! state engine, which may be temporary, it waits one second before that. A *hosted* machine (one that runs inside a
+//! store) also tries at each tick.
 //!
-//! A machine that has written its seal stands down, and loads its records again. So it reaches the phase `Sealed` in
-//! one way, with or without a restart.
+//! A *seal* is the record by which the *single* coordinator (a process of its own) gives its records to the stores'
+//! *system region*, for good. A machine that has written its seal stands down, and loads its records again. So it
+//! reaches the phase `Sealed` in the same way with or without a restart.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,50 +37,51 @@ use crate::records::meta::{self, Meta};
 use crate::records::record::{RawRecord, Record, RecordWrite};
 use crate::view::View;
 
-/// How long after an error of the state engine the records are read again, so that a disk which stays broken is not
-/// asked, and written to, as often as requests come.
+/// The pause between an error of the state engine and the next attempt to load the records. Without it, each request
+/// would cause a write and a read on a disk that stays broken.
 const RELOAD_PAUSE: Duration = Duration::from_secs(1);
 
-/// Numbers the machine's writes and loads, so that an end is matched with its beginning.
+/// The number of a write or a load, by which the machine matches a result with its task.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TaskNumber(pub u64);
 
-/// Something that happened.
+/// An event that the driver gives to the machine.
 #[derive(Debug)]
 pub enum Input {
-    /// The region's peer here leads in a term. Said again for the same term, it changes nothing.
+    /// The local peer of the coordinator's region leads in a term. A repetition for the same term changes nothing.
     Elected {
-        /// When.
+        /// The time of the event.
         at: Moment,
         /// The term.
         term: Term,
     },
-    /// The region's peer here leads no more.
+    /// The local peer of the coordinator's region no longer leads.
     Deposed,
-    /// A request.
+    /// A request has arrived.
     Request {
-        /// When.
+        /// The time of the request.
         at: Moment,
-        /// What.
+        /// The request.
         request: Request,
     },
-    /// Comes every [`placement::TICK`]: the schedulers work, and pauses end. Only a machine that serves acts on it.
+    /// A tick, which comes every [`placement::TICK`]. In a machine that serves, the schedulers work and their pauses
+    /// end. A hosted machine that leads but does not serve tries to load its records again.
     Tick {
-        /// When.
+        /// The time of the tick.
         at: Moment,
     },
-    /// A write ended. Every write must end, once, also one that was begun under an earlier leadership.
+    /// A write has ended. The driver must report each write exactly once, even one from an earlier leadership.
     Written {
-        /// Which one.
+        /// The number of the write.
         task: TaskNumber,
-        /// Whether it was applied.
+        /// Whether the write was applied.
         result: Result<(), RequestError>,
     },
     /// A load ended.
     Loaded {
-        /// Which one.
+        /// The number of the load.
         task: TaskNumber,
-        /// Everything that the region holds.
+        /// All records of the coordinator's region.
         result: Result<Vec<RawRecord>, LoadError>,
     },
 }
@@ -86,37 +91,38 @@ pub enum Input {
 pub enum LoadError {
     /// The read was refused.
     Refused(RequestError),
-    /// The state engine failed; says how.
+    /// The state engine failed, with this error text.
     Engine(String),
 }
 
-/// Something that the machine wants done. Effects are carried out in their order.
+/// An action that the machine asks its driver for. The driver carries out the effects in their order.
 #[derive(Debug)]
 pub enum Effect {
-    /// Write to the region, atomically, as the leader of a term: refused when the region's term is another.
+    /// Write to the coordinator's region, atomically. The write must be refused if the region is in another term than
+    /// `term`.
     Write {
-        /// To be given back with [`Input::Written`].
+        /// The number to return in [`Input::Written`].
         task: TaskNumber,
-        /// The term.
+        /// The term in which this machine leads.
         term: Term,
         /// What to write.
         writes: Vec<RecordWrite>,
     },
-    /// Read everything that the region holds, linearizably.
+    /// Read all records of the coordinator's region, linearizably.
     Load {
-        /// To be given back with [`Input::Loaded`].
+        /// The number to return in [`Input::Loaded`].
         task: TaskNumber,
     },
     /// Send an answer.
     Answer(Answer),
-    /// Give a region's leader a command that it did not ask for. One that is lost is given again when the region
-    /// reports.
+    /// Send a command to a region's leader, outside of the answer to a heartbeat. If the command is lost, the answer to
+    /// the region's next heartbeat repeats it.
     Command(RegionCommand),
     /// Write a notice to the log.
     Notice(Notice),
-    /// The machine serves, as of now.
+    /// The machine serves from now on.
     Serving {
-        /// Under which term.
+        /// The term in which the machine serves.
         term: Term,
     },
     /// The machine serves no more.
@@ -124,36 +130,36 @@ pub enum Effect {
     /// The machine has loaded a seal, and never serves again. The first voters of the system region must get these
     /// records.
     Sealed(Arc<FirstRecords>),
-    /// The state engine failed while the records were read, by this cause; they will be read again.
+    /// The state engine failed, with this error text, while the records were read. The machine will read them again.
     NotLoaded(String),
-    /// The machine cannot go on; it answers everything with this error.
+    /// The machine cannot continue, and answers every request with this error.
     Failed(CoordinatorError),
 }
 
 #[derive(Debug)]
 enum Phase {
-    /// Not leading, or leading and not trying.
+    /// The machine does not lead, or it leads and waits for the next attempt to claim.
     Idle,
-    /// The claim is under way.
+    /// The write of the claim is under way.
     Claiming { term: Term },
-    /// The claim is applied, the read is under way.
+    /// The claim is applied, and the read of the records is under way.
     Loading { term: Term, task: TaskNumber },
-    /// The first bound is under way.
+    /// The records are loaded, and the write of the first bound for timestamps is under way.
     Opening(Box<Leader>),
-    /// At work.
+    /// The machine answers requests.
     Serving(Box<Leader>),
-    /// The records belong to a system region.
+    /// The records now belong to a system region, and this machine never serves again.
     Sealed,
-    /// For ever; in a hosted machine, until its next term.
+    /// The machine has failed. The single coordinator stays so for ever, and a hosted one until its next term.
     Failed(CoordinatorError),
 }
 
 #[derive(Debug)]
 enum Purpose {
     Claim,
-    /// Carries the state after the write.
+    /// The first write after the load. Holds the state after the write.
     Open(Box<Meta>),
-    /// Has the state after the write, and the callers that wait for the write.
+    /// A later write. Holds the state after the write, and the answers that wait for the write.
     Change(Box<Meta>, Vec<Held>),
 }
 
@@ -168,22 +174,22 @@ struct Flight {
 #[derive(Debug)]
 pub struct Machine {
     config: CoordinatorConfig,
-    /// `None` for the single coordinator.
+    /// Which new stores a hosted coordinator admits. `None` for the single coordinator.
     admission: Option<Admission>,
-    /// The term in which the region's peer here leads.
+    /// The term in which the local peer of the coordinator's region leads.
     leadership: Option<Term>,
     phase: Phase,
-    /// The one write that has not ended. It outlives the leadership that began it.
+    /// The one write that has not ended. It may outlive the leadership that began it.
     flight: Option<Flight>,
     next_task: TaskNumber,
-    /// When the newest input came that brought a time.
+    /// The time of the newest input that carried a time.
     latest: Moment,
-    /// No claim before: the state engine has just failed.
+    /// The machine begins no claim before this time, because the state engine has just failed.
     rests_until: Instant,
 }
 
 impl Machine {
-    /// A coordinator that does not lead yet.
+    /// Creates a single coordinator that does not lead yet.
     ///
     /// # Errors
     /// [`CoordinatorError::Config`].
@@ -201,8 +207,8 @@ impl Machine {
         })
     }
 
-    /// A hosted coordinator that does not lead yet. Its driver must confirm the leadership before each request, view
-    /// and tick (C5).
+    /// Creates a hosted coordinator that does not lead yet. Its driver must confirm the leadership before each request,
+    /// view and tick. Otherwise a deposed leader could give stale answers (C5).
     ///
     /// # Errors
     /// [`CoordinatorError::Config`].
@@ -210,12 +216,13 @@ impl Machine {
         Ok(Self { admission: Some(admission), ..Self::new(config)? })
     }
 
-    /// The term in which the machine was elected. If the machine serves, it has loaded its records in this term.
+    /// Returns the term in which the machine was elected. If the machine serves, it has loaded its records in this
+    /// term.
     pub fn leadership(&self) -> Option<Term> {
         self.leadership
     }
 
-    /// Takes something that happened, and pushes what is to be done about it.
+    /// Handles one input, and pushes the resulting effects.
     pub fn step(&mut self, input: Input, effects: &mut Vec<Effect>) {
         match input {
             Input::Elected { at, term } => {
@@ -236,7 +243,7 @@ impl Machine {
         }
     }
 
-    /// What readers see, as of `at`.
+    /// Returns a read-only view of the state at the time `at`.
     ///
     /// # Errors
     /// `NotLeader` or `Failed`.
@@ -248,7 +255,7 @@ impl Machine {
         }
     }
 
-    /// What was given away since the last call, for metrics.
+    /// Returns the counters since the last call, for metrics, and resets them.
     pub fn drain_totals(&mut self) -> Totals {
         match &mut self.phase {
             Phase::Serving(leader) => {
@@ -290,8 +297,8 @@ impl Machine {
         self.phase = Phase::Failed(error);
     }
 
-    /// Begins a claim if there is anything to claim. Not while a write is under way: the claim's read must see
-    /// that write.
+    /// Begins a claim if the machine leads and is idle. A claim waits for the write that is under way, because the read
+    /// after the claim must see that write.
     fn claim(&mut self, effects: &mut Vec<Effect>) {
         if self.latest.now < self.rests_until {
             return;
@@ -326,7 +333,8 @@ impl Machine {
         match &mut self.phase {
             Phase::Serving(leader) => {
                 effects.extend(leader.take(&self.config, at, request).map(Effect::Answer));
-                // Before any command: its ids may have been given before.
+                // Check this before any command is sent. The commands of an outdated coordinator may have ids that were
+                // given before.
                 if let Some(error) = leader.outdated.take() {
                     return self.fail(error, effects);
                 }
@@ -464,16 +472,16 @@ impl Machine {
             Ok(()) if meta.sealed == leader.meta.sealed => {
                 leader.adopt(&self.config, self.latest.now, meta, &mut answers)
             }
-            // Nothing was written and memory shows nothing of it, so the leadership goes on. All that waits is refused
-            // as well, and the next request or tick tries again: a store that refuses at once would refuse at once for
-            // ever.
+            // Nothing was written, and the state in memory is unchanged, so the leadership goes on. All waiting callers
+            // are refused too, and only the next request or tick tries again. An immediate retry could loop for ever,
+            // because a stopping store refuses each write at once.
             Err(error @ CoordinatorError::NotWritten(_)) => {
                 leader.abandon_plan(self.latest.now);
                 leader.refuse_waiting(&error, &mut answers);
                 effects.extend(answers.into_iter().map(Effect::Answer));
                 return;
             }
-            // The write has an unknown outcome, or was a seal. The next load tells how to go on.
+            // The write has an unknown outcome, or was a seal. Load the records again to learn the true state.
             Ok(()) | Err(_) => {
                 self.stand_down(&CoordinatorError::NotLeader, effects);
                 return self.claim(effects);

@@ -1,22 +1,25 @@
 //! Makes a new coordinator from what the stores know, after the coordinator's disk was lost.
 //!
 //! The result is the same kind of records as every coordinator has. The new coordinator loads them, and heartbeats
-//! report the regions. Data that the stores do not have are lost: barriers, changed settings, pauses, evictions and
-//! rules. The number of replicas is the one that most regions have. If that would take voters from other regions, the
-//! new coordinator begins with `schedule.halt-scheduling`: most regions may have been under a rule with fewer replicas.
+//! report the regions. Data that the stores do not have are lost: barriers (service GC safe points), changed settings,
+//! pauses of schedulers, evictions of leaders, and placement rules. The number of replicas is the one that most regions
+//! have. If that would take voters from other regions, the new coordinator begins with `schedule.halt-scheduling`: most
+//! regions may have been under a rule with fewer replicas.
 //!
 //! An id that is given twice destroys data. So the new ids begin above every id that the lost coordinator can have
-//! given:
-//! - Each store has the last bound on disk that it was told. The last given ids are at most one block above the bound
-//!   of any store that was in touch at that time (`ids`). So the new ids begin two blocks above the largest bound.
+//! given. A coordinator gives ids and timestamps only up to durable *bounds*, and ids come in *blocks* of a million.
+//! - Each store has the last bounds on disk that it was told. The last given ids are at most one block above the bound
+//!   of any store that was connected at that time (see `allocate::ids`). So the new ids begin two blocks above the
+//!   largest bound.
 //! - A store of an earlier release has no bound, and the bound of a store that does not answer is unknown. In these
-//!   cases the new ids begin a thousand blocks above the largest id that any store has met or was told.
+//!   cases the new ids begin a thousand blocks above the largest id that any store has seen or was told.
 //!
 //! New timestamps begin above the clock, above the time at which most stores started, and above every known bound, with
 //! a margin that is longer than the interval between two heartbeats.
 //!
-//! The kind is the one that any store has learned. Unless the cluster is raw, the transaction safe point begins at the
-//! new timestamps: a lost store may have run GC further than any other store knows (T18).
+//! The cluster's kind (raw or transactional) is the one that any store has learned. Unless the cluster is raw, the
+//! transaction safe point begins at the new timestamps: a lost store may have run GC further than any other store knows
+//! (T18).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,89 +40,90 @@ use crate::contract::config::MAX_INITIAL_REGIONS;
 use crate::contract::store_info::{StoreDescription, StoreRecord};
 use crate::records::record::{ClusterRecord, RawRecord, Record};
 
-/// Blocks between a bound that every store knows of and the ids that follow the loss.
+/// The number of blocks that the new ids skip, if every store reports the last bound that it was told.
 const BLOCKS_BEHIND_TOLD: u64 = 2;
 
-/// The same where some stores do not say what they were told.
+/// The number of blocks that the new ids skip, if the bound of some store is unknown.
 const BLOCKS_BEHIND_MET: u64 = 1000;
 
-/// How far ahead of the clock and of every bound that was told the timestamps go on, in milliseconds.
+/// How far the new timestamps begin ahead of the clock and of every known bound, in milliseconds.
 const TIMESTAMPS_AHEAD_MS: u64 = 60_000;
 
-/// A clock that is so far behind a known timestamp was never set.
+/// A clock that is more than this behind a known timestamp counts as never set.
 const UNSET_CLOCK_MS: u64 = 24 * 3_600_000;
 
-/// The latest time that most of these clocks have reached; 0 without one. `known_ms` is a bound of earlier timestamps.
+/// Returns the latest time that a majority of the clocks have reached, or 0 without a clock. `known_ms` is a bound of
+/// earlier timestamps. Clocks far behind that bound are ignored, unless they are the majority.
 pub fn agreed_time_ms(clocks_ms: impl Iterator<Item = u64>, known_ms: u64) -> u64 {
     let mut times: Vec<u64> = clocks_ms.collect();
     times.sort_unstable();
     let unset = times.partition_point(|time| *time < known_ms.saturating_sub(UNSET_CLOCK_MS));
-    // Most clocks may also be right, and the timestamps ahead.
+    // If most clocks look unset, they may be right, and the timestamps may be ahead. Then all clocks count.
     let times = if 2 * unset > times.len() { &times[..] } else { &times[unset..] };
     times.get(times.len().saturating_sub(1) / 2).copied().unwrap_or(0)
 }
 
-/// The bound at which timestamps go on after a loss: well above the bound `known_ms`, and above the time of day.
+/// Returns the bound at which timestamps continue after the loss of a coordinator: well above the bound `known_ms`, and
+/// above the wall clock.
 pub fn timestamp_bound_after_loss(known_ms: u64, unix_ms: u64) -> u64 {
     bound_behind(known_ms.max(believed(unix_ms)), TIMESTAMPS_AHEAD_MS)
 }
 
-/// The identity, the bounds and the safe points of a coordinator that follows a lost one. `safe_points` are the lost
-/// one's.
+/// Returns the records of the identity, the bounds and the safe points for a coordinator that follows a lost one.
+/// `safe_points` are those of the lost coordinator, if they are known.
 pub fn records_after_loss(cluster: ClusterRecord, bounds: Bounds, mut safe_points: Option<SafePoints>) -> Vec<Record> {
     if cluster.kind != ClusterKind::Raw {
-        // A lost store may have collected newer versions than any record says, so no earlier transaction may go on
-        // (T18).
+        // A lost store may have run GC beyond any recorded safe point, so no earlier transaction may continue (T18).
         safe_points = Some(safe_points.unwrap_or_default().after_loss(Timestamp::from_parts(bounds.timestamps_ms, 0)));
     }
     let records = [Record::Cluster(cluster), Record::TimestampBound(bounds.timestamps_ms), Record::IdBound(bounds.ids)];
     records.into_iter().chain(safe_points.map(Record::SafePoints)).collect()
 }
 
-/// What one store says.
+/// What one store reports for the rebuild of the coordinator.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoreSurvey {
-    /// The cluster that it belongs to.
+    /// The cluster that the store belongs to.
     pub cluster: ClusterId,
-    /// The kind of that cluster, as far as it knows.
+    /// The kind of that cluster, as far as the store knows.
     pub kind: ClusterKind,
-    /// Who it is, as it registers.
+    /// The store's description, as in its registration.
     pub description: StoreDescription,
-    /// Its disk; `None` for a release that does not say.
+    /// The random id that identifies the store's disk. `None` for a release that does not report it.
     pub instance: Option<InstanceId>,
-    /// What the lost coordinator told it last; `None` when nothing is known of that.
+    /// The last heartbeat answer that the store got from the lost coordinator, if that is known.
     pub told: Option<HeartbeatAnswer>,
-    /// The largest id of a store, a region or a peer that it ever met.
+    /// The largest id of a store, a region or a peer that the store has ever seen.
     pub largest_id: u64,
-    /// The regions that it has a peer of.
+    /// The regions that have a peer on the store.
     pub regions: Vec<RegionDescriptor>,
-    /// Other stores, as the lost coordinator described them to it. The stores that it has banned have the banned
-    /// instance.
+    /// The other stores, as the lost coordinator described them to this store. Stores that an unsafe recovery has
+    /// banned have the instance `InstanceId::BANNED`.
     pub others: Vec<StoreDescription>,
 }
 
-/// A coordinator that is made anew.
+/// The records of a rebuilt coordinator, with a summary for people.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rebuilt {
-    /// The cluster.
+    /// The cluster's id.
     pub cluster: ClusterId,
-    /// All that the coordinator's region shall hold.
+    /// All records for the coordinator's region.
     pub records: Vec<RawRecord>,
     /// Which stores were found, and which were not.
     pub roll: Roll,
-    /// Where ids and timestamps go on.
+    /// The bounds above which ids and timestamps continue.
     pub bounds: Bounds,
     /// Whether the records set `schedule.halt-scheduling`, because some regions have more voters than most.
     pub is_halted: bool,
 }
 
-/// Which stores of a cluster answered, and which did not; by id, each with its address, empty where no store knows the
-/// address.
+/// The stores of a cluster that answered, and those that did not. Each map gives the address by the store's id. The
+/// address is empty if no store knows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Roll {
-    /// Those that answered.
+    /// The stores that answered.
     pub found: BTreeMap<StoreId, String>,
-    /// Those that are named by regions of the others.
+    /// The stores that did not answer, although the regions of the other stores have peers there.
     pub missing: BTreeMap<StoreId, String>,
 }
 
@@ -138,7 +142,7 @@ impl fmt::Display for Roll {
 /// Why no coordinator can be made of what the stores say.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RebuildError {
-    /// There is no region.
+    /// No store that answered holds a region.
     #[error("no store that answered holds a region: give the addresses of the cluster's stores")]
     Nothing,
     /// The stores belong to different clusters.
@@ -147,13 +151,13 @@ pub enum RebuildError {
          give the addresses of one cluster's stores"
     )]
     OtherCluster {
-        /// Where one of them is.
+        /// The address of one store.
         address: String,
-        /// Its cluster.
+        /// That store's cluster.
         cluster: ClusterId,
-        /// Where another one is.
+        /// The address of another store.
         other_address: String,
-        /// The other one's cluster.
+        /// The other store's cluster.
         other: ClusterId,
     },
     /// The stores are of different kinds.
@@ -162,13 +166,13 @@ pub enum RebuildError {
          belong to the cluster, for good"
     )]
     TwoKinds {
-        /// Where one of them is.
+        /// The address of one store.
         address: String,
-        /// Its kind.
+        /// That store's kind.
         kind: String,
-        /// Where another one is.
+        /// The address of another store.
         other_address: String,
-        /// The other one's kind.
+        /// The other store's kind.
         other: String,
     },
     /// Two stores have the same id.
@@ -179,9 +183,9 @@ pub enum RebuildError {
     TwoDisks {
         /// The id.
         store: StoreId,
-        /// Where one of them is.
+        /// The address of one store.
         address: String,
-        /// Where the other one is.
+        /// The address of the other store.
         other_address: String,
     },
     /// Too many stores are missing.
@@ -192,7 +196,7 @@ pub enum RebuildError {
     Incomplete {
         /// Which stores were found, and which were not.
         roll: Roll,
-        /// What is not there because of that.
+        /// A text that says which regions or keys are not known without the missing stores.
         lack: String,
     },
 }
@@ -210,12 +214,14 @@ impl RebuildError {
     }
 }
 
-/// Makes a coordinator's records out of what the stores say, at a moment of the wall clock.
+/// Makes a coordinator's records from the stores' reports. `unix_ms` is the present time of the wall clock.
 ///
-/// Goes on without stores that are missing as long as most replicas of each region were found; with `incomplete`, in
-/// any case. `own_address` is where clients reach the new coordinator. It stands for the unknown addresses of missing
-/// stores: clients give a region up whose store has none, and a made-up name would have each of them ask others for it
-/// again and again.
+/// Some stores may be missing, if a majority of each region's replicas was found. With `incomplete`, any number may be
+/// missing.
+///
+/// `own_address` is where clients reach the new coordinator. It replaces the unknown addresses of missing stores.
+/// Clients give up on a region whose store has no address, and they would try to resolve an invented name again and
+/// again.
 ///
 /// # Errors
 /// See [`RebuildError`].
@@ -258,7 +264,7 @@ pub fn rebuild(
     for unknown in missing.iter_mut().filter(|store| store.address.is_empty()) {
         own_address.clone_into(&mut unknown.address);
     }
-    // A disk that comes under one of these ids is not a fresh one either.
+    // Missing stores count as bootstrapped too, so that an emptied disk cannot bootstrap under one of their ids.
     let missing = missing.into_iter().map(|description| StoreRecord {
         description,
         bootstrapped: true,
@@ -277,7 +283,8 @@ pub fn rebuild(
     Ok(Rebuilt { cluster, records, roll, bounds, is_halted })
 }
 
-/// The stores by their ids. One that was asked at two addresses has said the same twice.
+/// Indexes the reports by store id. A store that was asked at two addresses gives the same report twice, which is no
+/// error.
 fn by_store(surveys: Vec<StoreSurvey>) -> Result<BTreeMap<StoreId, StoreSurvey>, RebuildError> {
     let mut stores: BTreeMap<StoreId, StoreSurvey> = BTreeMap::new();
     for survey in surveys {
@@ -299,7 +306,7 @@ fn by_store(surveys: Vec<StoreSurvey>) -> Result<BTreeMap<StoreId, StoreSurvey>,
     Ok(stores)
 }
 
-/// The kind that stores have learned; open if none has.
+/// Returns the kind that the stores have learned, or `Open` if no store has learned one.
 fn kind(surveys: &BTreeMap<StoreId, StoreSurvey>) -> Result<ClusterKind, RebuildError> {
     let mut decided = surveys.values().filter(|survey| survey.kind != ClusterKind::Open);
     let Some(first) = decided.next() else { return Ok(ClusterKind::Open) };
@@ -314,7 +321,7 @@ fn kind(surveys: &BTreeMap<StoreId, StoreSurvey>) -> Result<ClusterKind, Rebuild
     }
 }
 
-/// The regions as the replicas know them that have come furthest.
+/// Builds a table of regions from the newest descriptor of each region.
 fn newest<'a>(regions: impl Iterator<Item = &'a RegionDescriptor>) -> RegionTable {
     let age = |region: &RegionDescriptor| (region.epoch.version, region.epoch.conf_ver);
     let mut newest: BTreeMap<RegionId, &RegionDescriptor> = BTreeMap::new();
@@ -328,7 +335,7 @@ fn newest<'a>(regions: impl Iterator<Item = &'a RegionDescriptor>) -> RegionTabl
     newest.sort_by_key(|region| (Reverse(age(region)), region.id));
     let mut table = RegionTable::default();
     for region in newest {
-        // What shares a key with a newer one is known by a replica alone that has yet to apply a split.
+        // Skip a descriptor that overlaps a newer one. It comes from a replica that has not applied a split yet.
         if table.overlapping(&region.range).next().is_none() {
             table.seed(region.clone());
         }
@@ -336,8 +343,8 @@ fn newest<'a>(regions: impl Iterator<Item = &'a RegionDescriptor>) -> RegionTabl
     table
 }
 
-/// The stores that regions name and that did not answer, as far as others know them; without an address where none
-/// does.
+/// Returns the stores that have peers of the regions but did not answer, as the other stores describe them. The address
+/// is empty if no other store knows it.
 fn missing(surveys: &BTreeMap<StoreId, StoreSurvey>, regions: &RegionTable) -> Vec<StoreDescription> {
     let named = regions.regions().flat_map(|info| info.descriptor().peers.iter().map(|peer| peer.store_id));
     let missing: BTreeSet<StoreId> = named.filter(|store| !surveys.contains_key(store)).collect();
@@ -353,8 +360,8 @@ fn missing(surveys: &BTreeMap<StoreId, StoreSurvey>, regions: &RegionTable) -> V
     missing.into_iter().map(describe).collect()
 }
 
-/// What cannot be known because stores are missing; `None` when most replicas of each region, and a region for each
-/// key, were found.
+/// Returns a text that says what is unknown because stores are missing. Returns `None` if each key has a region, and a
+/// majority of each region's replicas was found.
 fn lack(roll: &Roll, regions: &RegionTable) -> Option<String> {
     let is_found = |store: StoreId| roll.found.contains_key(&store);
     let is_lost = |region: &RegionDescriptor| !Members::of(region).has_quorum(|peer| is_found(peer.store_id));
@@ -381,9 +388,11 @@ fn bounds(surveys: &BTreeMap<StoreId, StoreSurvey>, is_complete: bool, unix_ms: 
     let met = surveys.values().map(|survey| survey.largest_id).max().unwrap_or(0);
     let all_told = is_complete && surveys.values().all(|survey| survey.told.is_some());
     let blocks = if all_told { BLOCKS_BEHIND_TOLD } else { BLOCKS_BEHIND_MET };
-    // This machine's clock may be behind. A store that restarted may have missed all later bounds.
+    // Use the stores' start times too. This machine's clock may be behind, and a store that has restarted may have
+    // missed all later bounds.
     let starts = surveys.values().map(|survey| u64::try_from(survey.description.start_timestamp).unwrap_or(0));
-    // An early start is no sign of a clock that was never set, so each start counts.
+    // A store may have started long ago, which does not mean that its clock was never set. So pass 0, and each start
+    // counts.
     let started_ms = agreed_time_ms(starts.map(|seconds| seconds.saturating_mul(1000)), 0);
     Bounds {
         ids: blocks_behind(told.ids.max(met), blocks).min(LAST_BOUND),
@@ -391,7 +400,7 @@ fn bounds(surveys: &BTreeMap<StoreId, StoreSurvey>, is_complete: bool, unix_ms: 
     }
 }
 
-/// As many replicas as most regions have.
+/// Returns the number of voters that most regions have.
 fn replicas(regions: &RegionTable) -> u32 {
     let mut counts = BTreeMap::new();
     for info in regions.regions() {
@@ -400,13 +409,14 @@ fn replicas(regions: &RegionTable) -> u32 {
     counts.into_iter().max_by_key(|(_, regions): &(u32, u32)| *regions).map_or(1, |(voters, _)| voters)
 }
 
-/// How many voters a region has once its change of members is over.
+/// Returns how many voters a region has once its change of members is over.
 pub fn voters(region: &RegionDescriptor) -> u32 {
     region.peers.iter().filter(|peer| peer.role.votes_afterwards()).count() as u32
 }
 
-/// The regions that route clients until the leaders send reports. They have the same form as a cluster's first layout:
-/// together they have every key, and any report is newer. The layout has no member, so no store ever gets a part of it.
+/// Returns the regions that route clients until the leaders send heartbeats. They have the same form as a cluster's
+/// *layout* (its first regions): together they have every key, and any heartbeat is newer. The layout names no member,
+/// so no store ever bootstraps a part of it.
 fn layout(regions: &RegionTable) -> Vec<RegionDescriptor> {
     let every = regions.counts().known.div_ceil(MAX_INITIAL_REGIONS).max(1);
     let mut layout: Vec<RegionDescriptor> =

@@ -1,25 +1,27 @@
-//! Scans of routes for clients, over the table of regions that `placement` keeps.
+//! Scans of routes for clients, over the table of regions that `placement` keeps. A *route* is a region with its
+//! leader, to which a client sends the requests for some keys.
 
 use placement::{RegionInfo, RegionTable};
 use types::KeyRange;
 
 use crate::contract::error::CoordinatorError;
 
-/// Most regions that one scan returns; the client goes on behind the last.
+/// The most regions that one scan returns. The client continues after the last one.
 pub const MAX_SCAN_REGIONS: usize = 16 << 10;
 
-/// A longer answer is put together from pages of so many regions, so that timestamps wait for no more than one page
-/// (C6).
+/// The most regions in one page of a long answer. The coordinator builds such an answer page by page, so that a request
+/// for timestamps waits for at most one page (C6).
 pub const PAGE_REGIONS: usize = 256;
 
-/// Most key ranges of one batch scan.
+/// The most key ranges in one batch scan.
 pub const MAX_SCAN_RANGES: usize = 16 << 10;
 
-/// The routes of several ascending ranges, each once, at most `limit` (0 for as many as allowed).
+/// Returns the routes of several ascending ranges, each route once. Returns at most `limit` routes, or
+/// `MAX_SCAN_REGIONS` if `limit` is 0.
 ///
 /// # Errors
-/// `Invalid` for ranges that are empty or not ascending; `RangeNotCovered` when every key was asked for and some were
-/// never in a region, within what was returned.
+/// `Invalid` for ranges that are empty or not ascending. `RangeNotCovered` if `contain_all` is set, and a key before
+/// the end of the result was never in a known region.
 pub(crate) fn scan_ranges<'a>(
     table: &'a RegionTable,
     ranges: &[KeyRange],
@@ -53,7 +55,7 @@ pub(crate) fn scan_ranges<'a>(
     Ok(found)
 }
 
-/// Zero means that the client leaves it to us.
+/// Caps a client's limit at `MAX_SCAN_REGIONS`. Zero means that the client sets no limit.
 pub(crate) fn clamp_limit(limit: usize) -> usize {
     if limit == 0 { MAX_SCAN_REGIONS } else { limit.min(MAX_SCAN_REGIONS) }
 }
@@ -102,7 +104,7 @@ mod tests {
         regions.into_iter().map(|info| info.descriptor().id.0).collect()
     }
 
-    /// The parts of a split report in any order, and each key has a route all the time.
+    /// The regions that result from a split report in any order, and each key has a route all the time.
     #[test]
     fn no_key_is_without_a_route_while_a_split_is_reported() {
         // The parent keeps the right part.
@@ -121,7 +123,7 @@ mod tests {
                     assert!(route.info().descriptor().range.contains(key.as_bytes()));
                     assert!(route.info().leader().is_some());
                 }
-                // What is scanned covers everything, without a gap and without sharing a key.
+                // The scanned routes cover all keys, without a gap and without an overlap.
                 let routes: Vec<&RegionInfo> = table.routes(&KeyRange::all()).collect();
                 assert_eq!(
                     (&routes[0].start()[..], &routes[routes.len() - 1].descriptor().range.end[..]),

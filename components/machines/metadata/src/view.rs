@@ -1,4 +1,8 @@
-//! What readers see of a coordinator that leads: pure functions of its state at one moment.
+//! Read-only queries of a coordinator that leads: pure functions of its state at one moment.
+//!
+//! A *route* is a region with its leader, to which a client sends the requests for some keys. The *system region* holds
+//! the records of a coordinator that is *hosted* inside the stores. The *layout* is the set of a cluster's first
+//! regions. A *barrier* is a service GC safe point, and a *hold* is a barrier with a name that a consumer has chosen.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +23,7 @@ use crate::leader::Leader;
 use crate::repair::Facts;
 use crate::routing::{clamp_limit, scan_ranges};
 
-/// Most ids and keys that one query may ask for.
+/// The most ids and keys that one query may ask for.
 pub const MAX_QUERIES: usize = 64 << 10;
 
 /// The answer to many look-ups at once.
@@ -27,9 +31,9 @@ pub const MAX_QUERIES: usize = 64 << 10;
 pub struct RegionAnswers<'a> {
     /// For each key asked for, the region that holds it.
     pub by_key: Vec<Option<RegionId>>,
-    /// For each key asked for, the region right before the one that holds it.
+    /// For each of the query's `previous_keys`, the region right before the one that holds the key.
     pub by_previous_key: Vec<Option<RegionId>>,
-    /// Every region that was found, by any way.
+    /// All regions that were found, by id or by key.
     pub regions: BTreeMap<RegionId, &'a RegionInfo>,
 }
 
@@ -46,52 +50,53 @@ impl<'a> View<'a> {
         Self { leader, config, at }
     }
 
-    /// The cluster.
+    /// Returns the cluster's id.
     pub fn cluster_id(&self) -> ClusterId {
         self.leader.meta.cluster.id
     }
 
-    /// What the cluster stores.
+    /// Returns the cluster's kind: whether it stores raw or transactional keys, or is still undecided.
     pub fn kind(&self) -> ClusterKind {
         self.leader.meta.cluster.kind
     }
 
-    /// The term of the leadership.
+    /// Returns the term of the leadership.
     pub fn term(&self) -> Term {
         self.leader.term
     }
 
-    /// For how long the coordinator has led.
+    /// Returns how long the coordinator has led.
     pub fn led_for(&self) -> std::time::Duration {
         self.at.now.since(self.leader.since)
     }
 
-    /// Whether the coordinator lives in the stores.
+    /// Returns whether the coordinator runs inside a store, and not as a process of its own.
     pub fn is_hosted(&self) -> bool {
         self.leader.admission.is_some()
     }
 
-    /// The system region, once it has reported in this term.
+    /// Returns the system region, once it has reported in this term.
     pub fn system_region(&self) -> Option<&'a RegionInfo> {
         self.placement().table().system()
     }
 
-    /// The stores with a voter of the [system region](Self::system_region).
+    /// Returns the stores with a voter of the [system region](Self::system_region).
     pub fn voters(&self) -> Vec<StoreId> {
         self.system_region().iter().flat_map(|info| info.report.voters()).map(|peer| peer.store_id).collect()
     }
 
-    /// How many voters the system region should have (C4).
+    /// Returns how many voters the system region should have (C4).
     pub fn wanted_voters(&self) -> usize {
         self.placement().system_voters()
     }
 
-    /// Whether clients get routes. A founded cluster gives none until all of its regions have had their voters.
+    /// Returns whether clients get routes. A cluster that was founded on one store gives none until each region has had
+    /// all its voters.
     pub fn is_ready(&self) -> bool {
         !self.leader.meta.is_founding
     }
 
-    /// What a cluster that is not [ready](Self::is_ready) waits for, in words for people.
+    /// Returns what a cluster that is not [ready](Self::is_ready) waits for, as a text for people.
     pub fn missing(&self) -> Option<String> {
         if self.is_ready() {
             return None;
@@ -108,70 +113,71 @@ impl<'a> View<'a> {
         })
     }
 
-    /// The size of the records, as the bound of the system region counts it (C1).
+    /// Returns the size of the records, as counted against the size limit of the system region (C1).
     pub fn record_bytes(&self) -> usize {
         self.leader.meta.record_bytes()
     }
 
-    /// The table that routes clients. Without a route a client cannot write, so no write rests on the founder's disk
-    /// alone.
+    /// Returns the table that routes clients, which is empty until the cluster is ready. Without a route a client
+    /// cannot write, so no write depends on the disk of the founding store alone.
     fn routes(&self) -> &'a RegionTable {
         if self.is_ready() { self.placement().table() } else { &self.leader.no_routes }
     }
 
-    /// How many replicas a region has.
+    /// Returns the configured number of replicas of a region.
     pub fn replicas(&self) -> u32 {
         self.placement().config().max_replicas as u32
     }
 
-    /// Operators, their history, and how regions are placed.
+    /// Returns the state of placement: its settings, the operators and their history.
     pub fn placement(&self) -> &'a Placement {
         &self.leader.placement
     }
 
-    /// How long a scheduler stays paused; `None` if it is not paused.
+    /// Returns how long a scheduler stays paused, or `None` if it is not paused.
     pub fn pause(&self, scheduler: Scheduler) -> Option<Pause> {
         self.leader.meta.scheduling.pauses.get(&scheduler).map(|pause| pause.remaining(self.at.now))
     }
 
-    /// The paused schedulers, and how long each stays paused.
+    /// Returns the paused schedulers, and how long each stays paused.
     pub fn pauses(&self) -> impl Iterator<Item = (Scheduler, Pause)> + use<'a> {
         let now = self.at.now;
         self.leader.meta.scheduling.pauses.iter().map(move |(scheduler, pause)| (*scheduler, pause.remaining(now)))
     }
 
-    /// What lies on a store, by what regions report.
+    /// Returns the counts of what a store holds, according to the regions' heartbeats.
     pub fn store_counts(&self, store: StoreId) -> StoreCounts {
         self.placement().cluster().counts(store)
     }
 
-    /// How the emptying of a store stands; `None` for one that was not told to leave, or is gone.
+    /// Returns the progress of moving a leaving store's replicas away. `None` if the store was not told to leave, or is
+    /// gone.
     pub fn drain(&self, store: &StoreView<'_>) -> Option<Drain> {
         store.record.is_leaving().then(|| self.placement().drain(self.at.now, store.record.description.id))
     }
 
-    /// How the repair of a damaged store stands, or how it has lately ended (H5).
+    /// Returns the state of a damaged store's repair, or the outcome of a repair that has lately ended (H5).
     pub fn repair(&self, store: StoreId) -> Option<RepairStatus> {
         let Leader { meta, placement, repairs, .. } = self.leader;
         repairs.status(Facts { at: self.at, meta, placement, is_hosted: self.is_hosted() }, store)
     }
 
-    /// The moment that is looked at.
+    /// Returns the time of this view, by the monotonic clock.
     pub fn now(&self) -> Instant {
         self.at.now
     }
 
-    /// The oldest version that a store runs; `None` before the first store.
+    /// Returns the oldest version that a store runs, or `None` before the first store has registered.
     pub fn cluster_version(&self) -> Option<Version> {
         self.leader.meta.version()
     }
 
-    /// Whether the cluster has a layout.
+    /// Returns whether the cluster has a layout.
     pub fn is_bootstrapped(&self) -> bool {
         self.leader.meta.layout.is_some()
     }
 
-    /// The answer to requests that make sense only in a cluster that has a layout.
+    /// Refuses a request that needs a layout, if the cluster has none yet.
     ///
     /// # Errors
     /// `NotBootstrapped`.
@@ -179,7 +185,7 @@ impl<'a> View<'a> {
         self.leader.meta.check_bootstrapped(self.config)
     }
 
-    /// The answer to a store that brings a first region of its own.
+    /// Returns the error for a store that tries to bootstrap the cluster with a first region of its own.
     pub fn refuse_bootstrap(&self) -> CoordinatorError {
         if self.is_bootstrapped() {
             CoordinatorError::AlreadyBootstrapped
@@ -199,7 +205,7 @@ impl<'a> View<'a> {
         }
     }
 
-    /// A store, removed ones included.
+    /// Returns a store, even a removed one.
     ///
     /// # Errors
     /// `StoreNotFound`.
@@ -208,57 +214,59 @@ impl<'a> View<'a> {
         Ok(self.store_view(record))
     }
 
-    /// All stores by id, with or without those that were removed.
+    /// Returns all stores in the order of their ids, with or without the removed ones.
     pub fn stores(&self, exclude_tombstones: bool) -> impl Iterator<Item = StoreView<'a>> {
         let records = self.leader.meta.stores.values();
         let view = *self;
         records.filter(move |record| !exclude_tombstones || record.is_live()).map(move |record| view.store_view(record))
     }
 
-    /// A region by its id, also the system region.
+    /// Returns a region by its id. This also finds the system region.
     pub fn region(&self, region: RegionId) -> Option<&'a RegionInfo> {
         self.placement().table().region(region)
     }
 
-    /// The region that holds a key.
+    /// Returns the region that holds a key.
     pub fn region_at(&self, key: &[u8]) -> Option<&'a RegionInfo> {
         self.placement().table().region_at(key)
     }
 
-    /// The route for a key: the region that holds the key. If no region reports the key at the moment, the last region
-    /// that did, with the rest of its range; its store knows the present one. `None` if no region ever had the key.
+    /// Returns the route for a key: the region that holds the key. If no region reports the key at the moment, returns
+    /// a *stale route*: the last region that did, cut to the keys that no newer region has taken. That region's store
+    /// knows the present owner. Returns `None` if no region ever had the key.
     pub fn route_at(&self, key: &[u8]) -> Option<&'a RegionInfo> {
         self.routes().route_at(key).map(Route::info)
     }
 
-    /// Where a client is sent with the keys right before those of [`route_at`](Self::route_at).
+    /// Returns the route for the keys right before the range that [`route_at`](Self::route_at) returns.
     pub fn route_before(&self, key: &[u8]) -> Option<&'a RegionInfo> {
         self.routes().route_before(key).map(Route::info)
     }
 
-    /// How many regions are known.
+    /// Returns how many regions are known.
     pub fn region_counts(&self) -> RegionCounts {
         self.placement().table().counts()
     }
 
-    /// All regions, ordered by start key.
+    /// Returns all regions, ordered by start key.
     pub fn regions(&self) -> impl Iterator<Item = &'a RegionInfo> {
         self.placement().table().regions()
     }
 
-    /// The regions that share a key with a range, ordered by start key, at most `limit` (0 for as many as allowed).
+    /// Returns the regions that overlap a range, ordered by start key. Returns at most `limit` regions, or the largest
+    /// allowed number if `limit` is 0.
     pub fn scan_regions(&self, range: &KeyRange, limit: usize) -> Vec<&'a RegionInfo> {
         self.placement().table().overlapping(range).take(clamp_limit(limit)).collect()
     }
 
-    /// Where a client is sent with the keys of a range, ordered by start key, at most `limit` (0 for as many as
-    /// allowed).
+    /// Returns the routes for the keys of a range, ordered by start key. Returns at most `limit` routes, or the largest
+    /// allowed number if `limit` is 0.
     pub fn scan_routes(&self, range: &KeyRange, limit: usize) -> Vec<&'a RegionInfo> {
         self.routes().routes(range).take(clamp_limit(limit)).collect()
     }
 
-    /// Where a client is sent with the keys of several ascending ranges, each once, at most `limit` (0 for as many as
-    /// allowed). With `contain_all`, keys that were never in a region are an error.
+    /// Returns the routes for the keys of several ascending ranges, each route once. Returns at most `limit` routes, or
+    /// the largest allowed number if `limit` is 0. With `contain_all`, a key that was never in a region is an error.
     ///
     /// # Errors
     /// `Invalid` or `RangeNotCovered`.
@@ -271,7 +279,7 @@ impl<'a> View<'a> {
         scan_ranges(self.routes(), ranges, limit, contain_all)
     }
 
-    /// Many look-ups at once, all of one moment.
+    /// Looks up many ids and keys in the same state.
     ///
     /// # Errors
     /// `Invalid` when there are more than [`MAX_QUERIES`].
@@ -302,8 +310,8 @@ impl<'a> View<'a> {
         let by_key = keys.iter().map(|key| note(table.route_at(key))).collect();
         let by_previous_key = previous_keys.iter().map(|key| note(table.route_before(key))).collect();
         for stale_route in stale_routes {
-            // An answer has one place for each region. Where several parts of it are asked for, as it was it had them
-            // all.
+            // An answer has one entry for each region id, but a stale route may be cut into several parts. If the query
+            // hits more than one part, return the region's whole former range, which contains them all.
             regions
                 .entry(stale_route.part.descriptor().id)
                 .and_modify(|known| {
@@ -316,53 +324,56 @@ impl<'a> View<'a> {
         Ok(RegionAnswers { by_key, by_previous_key, regions })
     }
 
-    /// The cluster's level (C17).
+    /// Returns the level that the cluster has reached: its cluster version, which gates new features (C17).
     pub fn level(&self) -> u32 {
         self.leader.meta.level.reached
     }
 
-    /// The level that the stores are told to write into their directories (C17).
+    /// Returns the level that the stores are told to write into their directories (C17).
     pub fn demanded_level(&self) -> u32 {
         self.leader.meta.level.demanded
     }
 
-    /// The users and roles (J5); the default without a record.
+    /// Returns the users and roles (J5), or the default value if they have no record.
     pub fn policy(&self) -> PolicyRecord {
         self.leader.meta.policy.clone()
     }
 
-    /// The cluster's safe points.
+    /// Returns the cluster's GC safe points.
     pub fn safe_points(&self) -> SafePoints {
         self.leader.meta.safe_points
     }
 
-    /// How far the timestamps are ahead of the coordinator's clock (T17).
+    /// Returns how far the timestamps are ahead of the coordinator's wall clock (T17).
     pub fn timestamp_lead(&self) -> std::time::Duration {
         self.leader.oracle.lead(self.at)
     }
 
-    /// The barriers that have not expired, by name.
+    /// Returns the barriers that have not expired, ordered by name.
     pub fn barriers(&self) -> impl Iterator<Item = (&'a Bytes, &'a Barrier)> + use<'a> {
         self.leader.meta.live_barriers(self.leader.meta.barrier_time_ms(self.at.unix_ms, self.present()))
     }
 
-    /// The holds of log backups, also the expired ones (K17).
+    /// Returns the holds of log backups, including the expired ones (K17).
     pub fn log_backups(&self) -> impl Iterator<Item = (&'a Bytes, &'a Barrier)> + use<'a> {
         self.leader.meta.barriers.iter().filter(|(name, _)| is_log_backup(name))
     }
 
-    /// The holds of the standbys of a primary, also the expired ones (M15).
+    /// Returns the holds of this cluster's standby clusters, including the expired ones. A standby itself lists none
+    /// (M15).
     pub fn standbys(&self) -> impl Iterator<Item = (&'a Bytes, &'a Barrier)> + use<'a> {
         let is_primary = !self.safe_points().role.is_standby();
         self.leader.meta.barriers.iter().filter(move |(name, _)| is_primary && is_standby(name))
     }
 
-    /// The cluster's birth (W21), or zero.
+    /// Returns the cluster's *birth*, or zero if it has none. The birth is a timestamp just below the cluster's first
+    /// one, and tells clusters with the same id apart (W21).
     pub fn birth(&self) -> Timestamp {
         self.leader.meta.barriers.get(BIRTH).map_or(Timestamp::ZERO, |birth| birth.at)
     }
 
-    /// The time by the oracle, for the ages of timestamps. It is not given away: another caller may get the same.
+    /// Returns the present time of the TSO, to compute the ages of timestamps. The result is not allocated, so another
+    /// caller may get the same value.
     pub fn present(&self) -> Timestamp {
         self.leader.oracle.present(self.at)
     }

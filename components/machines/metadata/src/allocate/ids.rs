@@ -1,64 +1,65 @@
 //! Ids that never repeat. Stores, regions and peers take them from one sequence.
 //!
-//! Ids must not repeat even if the coordinator's disk is lost and a new coordinator is made from what the stores know.
-//! So they come in *blocks*. Every answer to a heartbeat tells a store the durable bound, and the store keeps the bound
-//! on disk. The coordinator begins a block only when every store that is in touch has stored a bound of the block
-//! before, or a newer one. So the last given id is at most one block above the bound of any of those stores. The new
-//! coordinator continues two blocks above that bound.
+//! The coordinator gives ids only up to a durable *bound*. Ids must not repeat even if the coordinator's disk is lost
+//! and a new coordinator is made from what the stores know. So they come in *blocks* of a million. Every answer to a
+//! heartbeat tells a store the bound, and the store keeps it on disk. The coordinator begins a block only when every
+//! connected store has stored a bound of the block before, or a newer one. So the last given id is at most one block
+//! above the bound of any of those stores. The new coordinator continues two blocks above that bound.
 
 use crate::contract::error::CoordinatorError;
 
-/// Most ids in one batch.
+/// The most ids that one request may ask for.
 pub(crate) const MAX_IDS: u32 = 100_000;
 
-/// The largest bound.
+/// The largest bound that is ever written.
 pub(crate) const LAST_BOUND: u64 = u64::MAX - RESERVE_STEP;
 
 /// How many ids are reserved by one write.
 pub(crate) const RESERVE_STEP: u64 = 1000;
 
-/// When fewer reserved ids are left, more are reserved in advance, because a request for a single id cannot wait for a
-/// write.
+/// When fewer reserved ids than this are left, more are reserved in advance. A heartbeat that needs an id for a new
+/// peer cannot wait for a write.
 pub(crate) const RESERVE_LOW: u64 = 200;
 
-/// How many ids a block has. Small enough that ids stay short behind a loss; so large that a heartbeat comes in
-/// between.
+/// The number of ids in a block. It is small enough that ids stay short after the loss of a coordinator. It is large
+/// enough that the stores send a heartbeat before a block is used up.
 pub const BLOCK: u64 = 1_000_000;
 
-/// The first bound of the block that lies `blocks` behind the one that a bound is in.
+/// Returns the first id of the block that lies `blocks` blocks after the block of `bound`.
 pub const fn blocks_behind(bound: u64, blocks: u64) -> u64 {
     (bound / BLOCK).saturating_add(blocks).saturating_mul(BLOCK)
 }
 
-/// The largest bound that may be written when the bound is `bound` and every store in touch knows of `known`.
+/// Returns the largest bound that may be written, if the present bound is `bound` and every connected store has stored
+/// at least `known`.
 pub(crate) fn ceiling(bound: u64, known: u64) -> u64 {
     (blocks_behind(bound, 1) - 1).max(blocks_behind(known, 2) - 1)
 }
 
-/// The next id to give away. Ids up to a *bound* are reserved durably; what is taken beyond it may not leave before a
-/// larger bound is durable. Ids whose write failed are lost, never used again.
+/// Holds the next id to give. Ids up to a *bound* are reserved durably. An id beyond the bound must not be given to a
+/// caller before a larger bound is durable. If that write fails, the id is never used.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct IdAllocator {
     next: u64,
 }
 
 impl IdAllocator {
-    /// Goes on behind a durable bound.
+    /// Creates an allocator that continues above a durable bound.
     pub(crate) fn resume(bound: u64) -> Self {
         Self { next: bound + 1 }
     }
 
-    /// Whether the next `count` ids are reserved.
+    /// Returns whether the next `count` ids lie at or below `bound`.
     pub(crate) fn fits(&self, count: u64, bound: u64) -> bool {
         self.next.checked_add(count).is_some_and(|behind| behind - 1 <= bound)
     }
 
-    /// Whether the reserve is nearly used up.
+    /// Returns whether the reserved ids are nearly used up.
     pub(crate) fn is_low(&self, bound: u64) -> bool {
         self.next.saturating_add(RESERVE_LOW) > bound && self.next < self.bound_ahead()
     }
 
-    /// The bound that leaves a full reserve.
+    /// Returns the bound that would reserve the next `RESERVE_STEP` ids.
     pub(crate) fn bound_ahead(&self) -> u64 {
         self.next.saturating_add(RESERVE_STEP).min(LAST_BOUND)
     }
@@ -73,14 +74,14 @@ impl IdAllocator {
     /// # Errors
     /// `Exhausted` when there are none left.
     pub(crate) fn take(&mut self, count: u64) -> Result<u64, CoordinatorError> {
-        // The step is kept free above, so that a bound behind any id can be written.
+        // Keep some ids free at the top, so that a bound above any given id can be written.
         let last_possible = u64::MAX - 2 * RESERVE_STEP;
         let behind = self.next.checked_add(count).filter(|behind| *behind <= last_possible);
         self.next = behind.ok_or(CoordinatorError::Exhausted { what: "ids" })?;
         Ok(self.next - 1)
     }
 
-    /// Whether the id can have been given away, by this leadership or an earlier one.
+    /// Returns whether this leader or an earlier one may have given the id.
     pub(crate) fn knows(&self, id: u64) -> bool {
         id != 0 && id < self.next
     }
@@ -110,7 +111,8 @@ mod tests {
         assert!(!IdAllocator::resume(LAST_BOUND).is_low(LAST_BOUND), "there is nothing left to reserve");
     }
 
-    /// The ids after a loss lie above all earlier ones, for each bound that a connected store can have known last.
+    /// The ids after the loss of the coordinator lie above all earlier ones, whichever bound a connected store has
+    /// stored last.
     #[test]
     fn no_bound_comes_within_two_blocks_of_what_is_known() {
         for known in [0, 1, BLOCK - 1, BLOCK, BLOCK + 1, 7 * BLOCK + 5] {

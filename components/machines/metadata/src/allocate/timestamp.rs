@@ -16,46 +16,47 @@ use types::{Instant, Timestamp};
 use crate::contract::error::CoordinatorError;
 use crate::contract::request::Moment;
 
-/// Most timestamps in one batch: a batch shares its physical part, and the logical part zero is never given away.
+/// The most timestamps in one batch. A batch shares one physical part, and the logical part zero is never given.
 pub const MAX_TIMESTAMPS: u32 = Timestamp::MAX_LOGICAL;
 
 /// How far ahead of the clock the durable bound is set, in milliseconds.
 pub const BOUND_AHEAD_MS: u64 = 3000;
 
-/// How far ahead of the timestamps the bound is set at least, in milliseconds.
+/// The least distance between the timestamps and a new bound, in milliseconds.
 const LEAST_BOUND_AHEAD_MS: u64 = 50;
 
-/// Timestamps are *far ahead* when they lead the wall clock by more than this. No change of the leader and no recovery
-/// goes so far.
+/// Timestamps are *far ahead* when they lead the wall clock by more than this. Neither a change of the leader nor a
+/// recovery causes such a lead, so some clock was or is wrong.
 pub const FAR_AHEAD: Duration = Duration::from_secs(300);
 
-/// Largest physical part; larger ones would make a timestamp negative for clients that keep it signed.
+/// The largest physical part. A larger one would make a timestamp negative for clients that use signed integers.
 const MAX_PHYSICAL_MS: u64 = (1 << 45) - 1;
 
-/// A clock that claims to be beyond this (the year 2248) is not believed: it would use up the timestamps.
+/// A wall clock beyond this time (the year 2248) is ignored, because it would use up the timestamps.
 const MAX_CLOCK_MS: u64 = 1 << 43;
 
-/// The wall clock's reading, or zero when it is not to be believed.
+/// Returns the wall clock's reading, or zero if the reading lies beyond `MAX_CLOCK_MS`.
 pub(crate) fn believed(unix_ms: u64) -> u64 {
     if unix_ms <= MAX_CLOCK_MS { unix_ms } else { 0 }
 }
 
-/// A bound that lies `ahead_ms` behind a physical part, as far as there are timestamps.
+/// Returns the bound that lies `ahead_ms` after a physical part, but at most the end of the timestamps.
 pub(crate) fn bound_behind(physical_ms: u64, ahead_ms: u64) -> u64 {
     physical_ms.saturating_add(ahead_ms).min(MAX_PHYSICAL_MS + 1)
 }
 
-/// The newest timestamp that was given away, from which the next follows.
+/// The allocator's state: the newest timestamp that was given, from which the next one follows.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TimestampOracle {
     newest: Timestamp,
     /// The bound at which this leadership has begun.
     resumed_ms: u64,
-    /// `None` for an oracle that waits for the wall clock.
+    /// Advances the physical part while the wall clock is behind. `None` in a raw cluster, which waits for the wall
+    /// clock.
     pace: Option<Pace>,
 }
 
-/// A physical part, and the moment from which it goes on by the monotonic clock.
+/// A physical part, and the moment from which it advances by the monotonic clock.
 #[derive(Clone, Copy, Debug)]
 struct Pace {
     physical_ms: u64,
@@ -71,21 +72,23 @@ impl Pace {
 }
 
 impl TimestampOracle {
-    /// Goes on at a durable bound. Nothing can be given away before a larger one is durable.
+    /// Creates an allocator that continues at a durable bound. It gives no timestamp before a larger bound is durable.
     pub(crate) fn resume(bound_ms: u64) -> Self {
         Self { newest: Timestamp::from_parts(bound_ms, 0), resumed_ms: bound_ms, pace: None }
     }
 
-    /// From now on, goes on while the wall clock is behind, at the speed that fits the present lead.
+    /// From now on, lets the physical part advance while the wall clock is behind: at half speed, or at full speed if
+    /// the timestamps are far ahead.
     pub(crate) fn keep_pace(&mut self, at: Moment) {
         let is_full_speed = self.lead(at) > FAR_AHEAD;
-        // A new beginning at each call would lose the parts of milliseconds.
+        // Restart the pace only when its speed changes. A restart at each call would lose the fractions of
+        // milliseconds.
         if self.pace.is_none_or(|pace| pace.is_full_speed != is_full_speed) {
             self.pace = Some(Pace { physical_ms: self.physical_ms(at), since: at.now, is_full_speed });
         }
     }
 
-    /// How far the timestamps are ahead of the wall clock.
+    /// Returns how far the timestamps are ahead of the wall clock.
     pub(crate) fn lead(&self, at: Moment) -> Duration {
         Duration::from_millis(self.physical_ms(at) - believed(at.unix_ms))
     }
@@ -95,18 +98,19 @@ impl TimestampOracle {
         believed(at.unix_ms).max(paced).max(self.newest.physical_ms())
     }
 
-    /// No given timestamp is above it, and a timestamp of this moment would be.
+    /// Returns the present time as a timestamp, without giving it. No given timestamp lies above the result, and the
+    /// next one will.
     pub(crate) fn present(&self, at: Moment) -> Timestamp {
         self.newest.max(Timestamp::from_parts(self.physical_ms(at), 0))
     }
 
-    /// All later timestamps lie above this one.
+    /// Makes all later timestamps lie above `timestamp`.
     pub(crate) fn pass(&mut self, timestamp: Timestamp) {
         self.newest = self.newest.max(timestamp);
     }
 
-    /// Takes a batch and returns its largest timestamp; the others lie right below it. `None` when it would reach the
-    /// durable bound.
+    /// Takes a batch and returns its largest timestamp. The others lie right below it. Returns `None` if the batch
+    /// would reach the durable bound.
     ///
     /// # Errors
     /// `Exhausted` when the physical part is at its end.
@@ -131,28 +135,28 @@ impl TimestampOracle {
         let next = Timestamp::from_parts(physical_ms, logical);
         assert!(next > self.newest, "timestamps only grow");
         self.newest = next;
-        // Only when the pace is behind: a new beginning at each request would lose the parts of milliseconds.
+        // Restart the pace only when it is behind. A restart at each request would lose the fractions of milliseconds.
         if let Some(pace) = self.pace.as_mut().filter(|pace| pace.physical_ms(at.now) < physical_ms) {
             *pace = Pace { physical_ms, since: at.now, ..*pace };
         }
         Ok(Some(next))
     }
 
-    /// A bound that is far enough ahead for the next timestamps.
+    /// Returns a bound that is far enough ahead for the next timestamps.
     pub(crate) fn bound_ahead(&self, at: Moment) -> u64 {
         bound_behind(self.physical_ms(at), self.window_ms(at))
     }
 
-    /// How far ahead of the timestamps the bound is set. The next leader skips what is left of this window. So
-    /// timestamps that lead the clock get no larger window than this leadership has used up, and changes of the leader
-    /// do not add to their lead.
+    /// Returns how far ahead of the timestamps the bound is set. The next leader skips the unused rest of this window.
+    /// So while the timestamps lead the clock, the window is no larger than the time that this leader has used.
+    /// Otherwise each change of the leader would add to the lead.
     fn window_ms(&self, at: Moment) -> u64 {
         let used_ms = self.physical_ms(at) - self.resumed_ms;
         let by_clock_ms = BOUND_AHEAD_MS.saturating_sub(self.lead(at).as_millis() as u64);
         used_ms.clamp(LEAST_BOUND_AHEAD_MS, BOUND_AHEAD_MS).max(by_clock_ms)
     }
 
-    /// Whether the bound is near enough to be moved now, while there are still timestamps below it.
+    /// Returns whether the bound is so near that it should be raised now, while timestamps below it are left.
     pub(crate) fn bound_is_low(&self, at: Moment, bound_ms: u64) -> bool {
         bound_ms <= MAX_PHYSICAL_MS && self.newest.physical_ms() + self.window_ms(at) / 2 >= bound_ms
     }

@@ -1,4 +1,5 @@
-//! A machine over a journal that can fail in every way, crash and go on.
+//! The test harness: a coordinator machine over an in-memory region. A test chooses how each write and load ends, and
+//! can crash and restart the machine.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
@@ -17,13 +18,13 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
     Applied,
-    /// Refused by the leader, which goes on.
+    /// The region's leader refuses the task, and keeps leading.
     Refused,
-    /// Applied, but the machine is not told.
+    /// The write is applied, but the machine is told that its outcome is unknown.
     AppliedUnknown,
-    /// Not applied, but the machine is not told.
+    /// The write is not applied, but the machine is told that its outcome is unknown.
     LostUnknown,
-    /// The state engine fails, where records are read. A write is refused.
+    /// A load fails with an error of the state engine. A write is refused.
     Broken,
 }
 
@@ -38,9 +39,9 @@ pub type Outcomes<T> = Arc<Mutex<Vec<Result<T, CoordinatorError>>>>;
 pub struct Bench {
     pub machine: Machine,
     pub config: CoordinatorConfig,
-    /// Makes the machine of the next start a hosted one.
+    /// If set, the next start creates a hosted machine (one that runs inside a store) with this admission.
     pub admission: Option<crate::Admission>,
-    /// The first records of each loaded seal.
+    /// The records of each `Effect::Sealed`, by which the coordinator moves into the stores.
     pub sealed: Vec<Arc<crate::FirstRecords>>,
     pub durable: BTreeMap<Bytes, Bytes>,
     pub tasks: VecDeque<Task>,
@@ -49,13 +50,13 @@ pub struct Bench {
     pub at: Moment,
     pub writes: u64,
     pub failed: Option<CoordinatorError>,
-    /// Commands that were no answer.
+    /// The commands for regions that were sent outside of the answer to a heartbeat.
     pub commands: Vec<placement::RegionCommand>,
-    /// Stores that were said to leave and not to get empty.
+    /// The leaving stores of which the machine has logged that they cannot be emptied.
     pub stalled: Vec<(StoreId, placement::Drain)>,
-    /// Numbers of regions that were said to find no store, with the reasons.
+    /// The logged numbers of regions that find no store for a replica, with the reasons.
     pub unplaced: Vec<(u64, placement::Obstacle)>,
-    /// Changes in scheduling that were told of.
+    /// The other notices that the machine has logged.
     pub notices: Vec<crate::Notice>,
 }
 
@@ -64,7 +65,7 @@ pub fn config() -> CoordinatorConfig {
     CoordinatorConfig { split_keys, ..CoordinatorConfig::new(ClusterId(7)) }
 }
 
-/// With borders that every kind accepts.
+/// Returns a configuration of this kind, with split keys that every kind accepts.
 pub fn config_of(kind: ClusterKind) -> CoordinatorConfig {
     CoordinatorConfig { kind, split_keys: crate::even_split_keys(2), ..config() }
 }
@@ -79,7 +80,7 @@ pub fn description(store: u64) -> StoreDescription {
 }
 
 impl Bench {
-    /// A fresh coordinator that does not lead.
+    /// Returns a new coordinator that does not lead.
     pub fn fresh(config: CoordinatorConfig) -> Self {
         Self {
             machine: Machine::new(config.clone()).unwrap(),
@@ -100,7 +101,7 @@ impl Bench {
         }
     }
 
-    /// A fresh coordinator that serves.
+    /// Returns a new coordinator that serves.
     pub fn serving() -> Self {
         let mut bench = Self::fresh(config());
         bench.elect();
@@ -108,7 +109,7 @@ impl Bench {
         bench
     }
 
-    /// A fresh coordinator that serves a cluster of this kind.
+    /// Returns a new coordinator that serves a cluster of this kind.
     pub fn of_kind(kind: ClusterKind) -> Self {
         let mut bench = Self::fresh(config_of(kind));
         bench.restart();
@@ -195,14 +196,14 @@ impl Bench {
         }
     }
 
-    /// Ends everything well.
+    /// Lets all writes and loads succeed.
     pub fn settle(&mut self) {
         while !self.tasks.is_empty() {
             self.finish(End::Applied);
         }
     }
 
-    /// Loses the process. What was being written is applied, or not.
+    /// Crashes the machine. The write under way takes effect if `applies` is true.
     pub fn crash(&mut self, applies: bool) {
         let tasks = std::mem::take(&mut self.tasks);
         for task in tasks {
@@ -219,7 +220,7 @@ impl Bench {
         };
     }
 
-    /// Loses the process, and starts another that serves.
+    /// Crashes the machine, and starts another one that serves.
     pub fn restart(&mut self) {
         self.crash(false);
         self.elect();
@@ -238,7 +239,7 @@ impl Bench {
         self.step(Input::Request { at: self.at, request: request.into() });
     }
 
-    /// Asks, and ends everything well.
+    /// Sends a request, lets all writes succeed, and returns the answer.
     pub fn ask<T: Send + 'static, R: Into<Request>>(
         &mut self,
         make: impl FnOnce(Reply<T>) -> R,
@@ -267,7 +268,7 @@ impl Bench {
         self.ask(|reply| Change::ConfirmBootstrap { store, instance, reply })
     }
 
-    /// Three stores with instances 11, 12 and 13 that have their layout.
+    /// Bootstraps the cluster on three stores, whose disks have the instance ids 11, 12 and 13.
     pub fn lay_out(&mut self) {
         self.ask(|reply| Change::AllocateIds { count: 3, reply }).unwrap();
         for store in 1..=3 {

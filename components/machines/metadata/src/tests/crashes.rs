@@ -1,5 +1,5 @@
-//! After any failure and any crash: timestamps grow, ids never repeat, the layout goes to the disks that it was
-//! made for, and every request is answered exactly once.
+//! Tests that after any failure and any crash, timestamps grow, ids never repeat, and every request is answered exactly
+//! once. The layout (the cluster's first regions) goes only to the disks that it was made for.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -12,14 +12,14 @@ use super::bench::{Bench, End, config, description};
 use crate::allocate::timestamp::MAX_TIMESTAMPS;
 use crate::{Change, CoordinatorError, LayoutAnswer, Reply, Request};
 
-/// Everything that was ever answered, checked as it comes.
+/// All answers so far. Each new answer is checked against them.
 #[derive(Default)]
 struct History {
     asked: u64,
     answered: u64,
     newest: Timestamp,
     ids: BTreeSet<u64>,
-    /// To which disk a store's part was handed.
+    /// For each store, the instance id of the disk that got the store's part of the layout.
     handed: BTreeMap<StoreId, InstanceId>,
     parts: BTreeMap<StoreId, Vec<RegionDescriptor>>,
     confirmed: BTreeSet<StoreId>,
@@ -27,7 +27,7 @@ struct History {
     timestamps: u64,
 }
 
-/// How much of everything a run gave away.
+/// The counts of what one run has given out.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Given {
     timestamps: u64,

@@ -1,4 +1,4 @@
-//! A cluster has one kind for life (T21).
+//! Tests that a cluster keeps one kind (raw or transactional) for life (T21).
 
 use bytes::Bytes;
 use mvcc::key::encode;
@@ -20,7 +20,7 @@ fn register(bench: &mut Bench, store: u64, kind: ClusterKind) -> Result<ClusterK
     bench.ask(|reply| Change::PutStore { store: Box::new(description(store)), kind, reply })
 }
 
-/// Three stores that take any kind have their layout. A fourth id is given.
+/// Returns a cluster that is bootstrapped on three stores, which accept any kind. A fourth store id is allocated too.
 fn laid_out(kind: ClusterKind) -> Bench {
     let mut bench = Bench::of_kind(kind);
     bench.ask(|reply| Change::AllocateIds { count: 4, reply }).unwrap();

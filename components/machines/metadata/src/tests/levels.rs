@@ -1,4 +1,5 @@
-//! The end of an upgrade (C17), and what needs it: the history point (E15), and the cluster's role (M8).
+//! Tests how an upgrade raises the cluster's level (its cluster version, C17), and two features that need the level:
+//! the history point (the GC safe point of etcd's keys, E15), and the cluster's role as primary or standby (M8).
 
 use proto::pdpb::StoreStats;
 use types::{ClusterKind, ClusterRole, RoleChange, StoreId, Timestamp, level};
@@ -11,7 +12,7 @@ fn register(bench: &mut Bench, store: u64, level: u32) -> bool {
     bench.ask(|reply| Change::PutStore { store, kind: ClusterKind::Open, reply }).is_ok()
 }
 
-/// Gives the cluster's level.
+/// Sends a store heartbeat with the levels of the store's program and of its disk. Returns the level in the answer.
 fn report(bench: &mut Bench, store_id: u64, [program_level, data_level]: [u32; 2]) -> u32 {
     let stats = Box::new(StoreStats { store_id, program_level, data_level, ..StoreStats::default() });
     bench.ask(|reply| Request::StoreHeartbeat { stats, reply }).unwrap().level
@@ -21,7 +22,8 @@ fn finish(bench: &mut Bench) -> Result<(), String> {
     bench.ask(|reply| Change::FinishUpgrade { reply }).map_err(|error| error.to_string())
 }
 
-/// Gives the oldest timestamp that the keys of the etcd port keep.
+/// Advances the history point and the transaction safe point. Returns the oldest timestamp that the keys of the etcd
+/// port keep.
 fn advance(bench: &mut Bench, history: u64, txn: u64) -> u64 {
     bench.ask(|reply| Change::AdvanceHistory { target: Timestamp(history), reply }).unwrap();
     bench.ask(|reply| Change::AdvanceTxnSafePoint { target: Timestamp(txn), reply }).unwrap();
@@ -73,7 +75,7 @@ fn timestamp(bench: &mut Bench) -> Timestamp {
     bench.ask(|reply| Request::Timestamps { count: 1, reply }).unwrap()
 }
 
-/// Makes the cluster a standby, or with `above` a primary.
+/// Makes the cluster a standby. With `above`, makes it a primary whose timestamps continue above that one.
 fn change_role(bench: &mut Bench, above: Option<Timestamp>) -> Result<ClusterRole, String> {
     let (expected, epoch) = (bench.view().safe_points().role.epoch, timestamp(bench));
     let role = ClusterRole { epoch, since: above.map_or(epoch, |_| Timestamp::ZERO), ..ClusterRole::default() };

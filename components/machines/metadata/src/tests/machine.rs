@@ -1,4 +1,4 @@
-//! What the machine answers, and when.
+//! Tests what the coordinator's machine answers, and when. The *layout* is the set of a cluster's first regions.
 
 use std::time::Duration;
 
@@ -31,7 +31,8 @@ fn it_serves_only_after_claim_load_and_first_bound() {
     assert_eq!(bench.writes, 2, "the claim, and the bound with the new cluster");
 }
 
-/// D16. The load must see what the write before it did, though the machine was not told that it was applied.
+/// The load of a new leadership must see the previous write, although the machine was not told that it was applied
+/// (D16).
 #[test]
 fn a_new_claim_waits_for_the_old_write_and_sees_it() {
     let mut bench = Bench::serving();
@@ -68,7 +69,7 @@ fn a_load_of_an_earlier_leadership_is_dropped() {
     assert!(bench.machine.view(bench.at).is_ok());
 }
 
-/// A disk that fails once is no reason to be useless until a person restarts the process.
+/// After one failed read of the disk, the coordinator must recover without a restart of its process.
 #[test]
 fn records_that_could_not_be_read_are_read_again_after_a_pause() {
     let mut bench = Bench::fresh(config());
@@ -117,7 +118,8 @@ fn a_failed_write_shows_nothing_and_the_leadership_goes_on() {
     assert_eq!(bench.put_store(description(1)), Ok(()));
 }
 
-/// A store that stops refuses at once, on the caller's thread: who tries again at once never gets away from it.
+/// A stopping store refuses each write at once, on the caller's thread. An immediate retry would therefore loop for
+/// ever.
 #[test]
 fn a_refused_write_is_tried_again_by_the_next_request_alone() {
     let mut bench = Bench::serving();
@@ -306,7 +308,7 @@ fn an_address_belongs_to_one_store_unless_its_holder_never_had_a_part() {
     }
     let taken = CoordinatorError::DuplicateAddress { address: description(2).address, holder: StoreId(2) };
     assert_eq!(bench.put_store(moved(5, 2)), Err(taken));
-    // Members may get each other's addresses.
+    // Stores of the cluster may swap their addresses.
     bench.put_store(moved(2, 3)).unwrap();
     bench.put_store(moved(3, 2)).unwrap();
     let view = bench.machine.view(bench.at).unwrap();
@@ -346,7 +348,7 @@ fn the_layout_comes_with_the_last_store_and_survives() {
     assert_eq!(bench.get_layout(4, 14), Ok(LayoutAnswer::Ready { regions: Vec::new() }), "too late for a part");
 }
 
-/// D14.
+/// An emptied disk has lost its votes, so it must never get the first regions under its old store id (D14).
 #[test]
 fn no_other_disk_and_no_emptied_disk_gets_a_layout() {
     let mut bench = Bench::serving();
@@ -376,7 +378,7 @@ fn nothing_is_confirmed_before_there_is_a_layout() {
     assert!(view.check_bootstrapped().is_err());
 }
 
-/// The number of replicas is the one that the cluster was made with; fewer stores than that are never enough.
+/// The number of replicas is the one that the cluster was made with. Fewer stores than that are never enough.
 #[test]
 fn a_changed_configuration_cannot_lay_out_fewer_replicas() {
     let mut bench = Bench::serving();

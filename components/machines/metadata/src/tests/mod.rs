@@ -1,4 +1,5 @@
-//! The machine from outside, over a journal that can fail in every way.
+//! Tests of the coordinator's state machine through its public interface. `bench` has the harness, whose in-memory
+//! region can fail each write and load in every way.
 
 mod bench;
 mod crashes;

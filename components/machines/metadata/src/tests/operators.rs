@@ -1,4 +1,5 @@
-//! Operators by way of the coordinator: commands in the answers to heartbeats, stores that leave, settings that stay.
+//! Tests placement through the coordinator: commands in the answers to heartbeats, stores that leave, and settings that
+//! survive a restart.
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use types::{
 use super::bench::{Bench, End, Outcomes, description, reply};
 use crate::{Change, CoordinatorError, Record, Request};
 
-/// Three regions on stores 1 to 3, and store 4 beside them; all have reported.
+/// Returns a cluster with three regions on the stores 1 to 3, and an empty store 4. All of them have reported.
 pub fn bench() -> Bench {
     let mut bench = Bench::serving();
     bench.lay_out();
@@ -78,7 +79,7 @@ pub fn configure(bench: &mut Bench, settings: &[(&str, &str)]) -> Result<(), Coo
     bench.ask(|reply| Change::Configure { settings, reply })
 }
 
-/// The region does as it is told.
+/// Applies a command to the region's descriptor.
 fn obey(region: &mut RegionDescriptor, command: &RegionCommand) {
     let CommandKind::ChangePeers(changes) = &command.kind else { panic!("{command:?}") };
     assert_eq!((command.region, command.epoch), (region.id, region.epoch));
@@ -111,7 +112,7 @@ fn obey(region: &mut RegionDescriptor, command: &RegionCommand) {
     }
 }
 
-/// Obeys until nothing more is commanded. Leaders hand over to store 2 when they are told to.
+/// Applies commands until the coordinator gives no more. A leader that is told to transfer hands over to store 2.
 fn obey_all(bench: &mut Bench, region: &mut RegionDescriptor, mut leader: usize, mut term: u64) -> usize {
     for commands in 0..20 {
         let Some(command) = region_heartbeat(bench, region, leader, term).unwrap() else { return commands };
@@ -178,7 +179,7 @@ fn new_peers_get_ids_that_nobody_had() {
     assert!(next.last > 1000, "the reserve is lost, not given again");
 }
 
-/// Heartbeats cannot wait for a write, so the reserve is filled ahead.
+/// A heartbeat cannot wait for a write, so ids are reserved in advance.
 #[test]
 fn the_reserve_of_ids_never_runs_dry() {
     let mut bench = bench();
@@ -220,7 +221,7 @@ fn a_store_that_leaves_is_emptied_and_then_gone() {
     assert_eq!(remove(&mut bench, 3), Err(CoordinatorError::StoreTombstone { store: StoreId(3) }));
 }
 
-/// Once a minute as long as nothing moves, and not before it was told to leave.
+/// The warning comes once a minute while no replica moves, and never before the store was told to leave.
 #[test]
 fn a_store_that_cannot_be_emptied_is_told_of() {
     let mut bench = bench();
@@ -232,7 +233,7 @@ fn a_store_that_cannot_be_emptied_is_told_of() {
     full(&mut bench);
     assert_eq!(bench.stalled, []);
     assert_eq!(remove(&mut bench, 3), Ok(StoreState::Offline));
-    // Its leaders go first; then nothing is left that can.
+    // The store's leaders move first. After that, nothing else can move.
     for region in regions(&bench) {
         let leader = region.peers.iter().position(|peer| peer.store_id != StoreId(3)).unwrap();
         region_heartbeat(&mut bench, &region, leader, 7).unwrap();
@@ -253,7 +254,8 @@ fn a_store_that_cannot_be_emptied_is_told_of() {
     assert_eq!(view.drain(&view.store(StoreId(1)).unwrap()), None);
 }
 
-/// A store was told to leave, is silent, and its regions have gone to `others`, which were heard of.
+/// Returns a cluster in which a silent store was told to leave. Its regions have moved to `others`, which have
+/// reported.
 fn emptied(others: &[(u64, u32)]) -> Bench {
     let mut bench = bench();
     remove(&mut bench, 3).unwrap();
@@ -275,7 +277,7 @@ fn a_dead_store_that_leaves_is_gone_when_its_regions_are_elsewhere() {
     assert_eq!(state(&bench, 3), StoreState::Tombstone);
 }
 
-/// It is told to stay, and looks empty before that is written.
+/// The removal of a store is canceled, and the store looks empty before that cancellation is written.
 #[test]
 fn a_store_that_is_told_to_stay_is_not_gone_because_it_is_empty() {
     let others = [(1, 3), (2, 3), (16, 0)];
@@ -329,7 +331,7 @@ fn lose(bench: &mut Bench, store: u64) -> Result<(), CoordinatorError> {
     bench.ask(|reply| Change::LoseStore { store: StoreId(store), reply })
 }
 
-/// A cluster of three stores, of which only these have reported in the last 21 seconds.
+/// Returns a cluster of three stores, of which only `reporting` have reported in the last 21 seconds.
 fn three_stores(reporting: &[(u64, u32)]) -> Bench {
     let mut bench = bench();
     remove(&mut bench, 16).unwrap();
@@ -400,7 +402,7 @@ fn repairs_that_find_no_store_are_told_of_once_a_minute() {
     assert_eq!(bench.unplaced, [(3, Obstacle::NoStore(Unfit::Absent)); 2]);
 }
 
-/// A peer is on its way there: it is not empty.
+/// A store is not empty while an operator adds a peer there.
 #[test]
 fn a_store_that_gets_a_peer_is_not_gone_at_once() {
     let mut bench = bench();
@@ -473,7 +475,7 @@ fn settings_are_taken_all_or_none() {
     assert_eq!(bench.writes, before, "nothing changed, nothing is written");
 }
 
-/// It was written by a build that knows more. Going on would place regions against the settings.
+/// A newer build has written the setting. If the coordinator went on, it would place regions against the settings.
 #[test]
 fn a_setting_that_is_not_known_stops_it() {
     let mut bench = bench();
@@ -522,7 +524,7 @@ fn a_split_is_refused_when_it_is_stale_or_halted() {
     assert_eq!(ask_split(&mut bench, &newer, 1), Err(CoordinatorError::SplitHalted));
 }
 
-/// The routing is true while a region splits and moves at the same time.
+/// The routes stay correct while a region splits and moves at the same time.
 #[test]
 fn an_operator_outlives_a_split_of_its_region() {
     let mut bench = bench();

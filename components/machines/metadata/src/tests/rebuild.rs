@@ -1,4 +1,5 @@
-//! A coordinator that is made anew out of what its stores know.
+//! Tests the rebuild of a coordinator from what its stores know, after the loss of its disk. The stores keep the
+//! *bounds* of the given ids and timestamps, which the answers to their heartbeats tell them.
 
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ fn recover(surveys: Vec<StoreSurvey>, unix_ms: u64, incomplete: bool) -> Result<
     crate::rebuild::rebuild(surveys, OWN_ADDRESS, unix_ms, incomplete)
 }
 
-/// How many ids lie between two looks at what the stores know.
+/// The ids in one block. The coordinator begins a block only when the stores know a bound of the block before.
 const BLOCK: u64 = 1_000_000;
 const NOW_MS: u64 = 1_700_000_000_000;
 
@@ -37,7 +38,7 @@ fn told(ids: u64, timestamps_ms: u64) -> Option<HeartbeatAnswer> {
     Some(HeartbeatAnswer { bounds: Bounds { ids, timestamps_ms }, state: StoreState::Up })
 }
 
-/// Three stores with two regions on each, who were told so much.
+/// Returns the reports of three stores with two regions each, which were told `ids` as the bound of the ids.
 fn surveys(ids: u64) -> Vec<StoreSurvey> {
     let regions = vec![region(20, ("", "m"), 2, &[1, 2, 3]), region(21, ("m", ""), 2, &[1, 2, 3])];
     let survey = |store: u64| StoreSurvey {
@@ -53,7 +54,7 @@ fn surveys(ids: u64) -> Vec<StoreSurvey> {
     (1..=3).map(survey).collect()
 }
 
-/// A coordinator that has loaded what was made.
+/// Returns a coordinator that has loaded the rebuilt records.
 fn serving(recovery: &Rebuilt) -> Bench {
     let mut bench = Bench::fresh(config());
     bench.durable.extend(recovery.records.iter().cloned());
@@ -89,7 +90,7 @@ fn the_cluster_is_the_one_that_it_was() {
     assert_eq!(view.route_at(b"x").unwrap().descriptor().id.0, 21, "before any leader has reported");
     assert_eq!((view.kind(), view.safe_points()), (ClusterKind::Raw, types::SafePoints::default()));
 
-    // Stores that restart are who they were, and nothing is made twice: neither by them nor by one that is new.
+    // Restarted stores keep their identity. Neither they nor a new store get the first regions a second time.
     bench.put_store(description(1)).unwrap();
     bench.confirm(1, 11).unwrap();
     assert_eq!(bench.get_layout(1, 11), Err(CoordinatorError::StoreBootstrapped { store: StoreId(1) }));
@@ -98,7 +99,7 @@ fn the_cluster_is_the_one_that_it_was() {
     bench.put_store(StoreDescription { id: StoreId(fresh), ..description(4) }).unwrap();
     assert_eq!(bench.get_layout(fresh, 5), Ok(LayoutAnswer::Ready { regions: Vec::new() }));
 
-    // Each report of a leader is newer than what was found.
+    // Each heartbeat of a leader is newer than the rebuilt routes.
     let split = region(20, ("", "c"), 3, &[1, 2, 3]);
     let leader = split.peers[0];
     let report = RegionReport { descriptor: split.into(), leader, term: Term(6), ..RegionReport::default() };
@@ -107,16 +108,16 @@ fn the_cluster_is_the_one_that_it_was() {
     assert_eq!(view.region_at(b"a").unwrap().leader(), Some(leader));
 }
 
-/// The last coordinator may have begun one more block, and no second one, since it was heard of.
+/// Since the stores last stored a bound, the lost coordinator may have begun one more block of ids, but not two.
 #[test]
 fn ids_go_on_above_all_that_can_have_been_given() {
     for known in [0, 5, BLOCK - 1, BLOCK, 7 * BLOCK + 3] {
         let mut lost = serving(&recover(surveys(known), NOW_MS, false).unwrap());
-        // From here on it is the coordinator that will be lost. Its stores are told where it is.
+        // From here on, this coordinator plays the one that will be lost. Its stores learn its present bound.
         let commands: Vec<StoreAnswer> = (1..=3).map(|store| heartbeat(&mut lost, store, Some(0))).collect();
         let kept = commands[0].bounds.ids;
         (1..=3).for_each(|store| drop(heartbeat(&mut lost, store, Some(kept))));
-        // They keep nothing from here on, and are in touch all the while.
+        // The stores keep no newer bound from here on, but they stay connected.
         let mut last = 0;
         let refused = loop {
             match lost.ask(|reply| Change::AllocateIds { count: 100_000, reply }) {
@@ -128,7 +129,7 @@ fn ids_go_on_above_all_that_can_have_been_given() {
         let mut next = serving(&recover(surveys(kept), NOW_MS, false).unwrap());
         assert!(next_id(&mut next).unwrap() > last, "{kept} were known, {last} was given");
 
-        // One that says nothing new holds the others up only for as long as it is in touch.
+        // A store that reports no newer bound blocks new ids only while it is connected.
         (1..=2).for_each(|store| drop(heartbeat(&mut lost, store, Some(last))));
         assert!(lost.ask(|reply| Change::AllocateIds { count: 100_000, reply }).is_err());
         lost.pass(Duration::from_secs(21));
@@ -137,7 +138,8 @@ fn ids_go_on_above_all_that_can_have_been_given() {
     }
 }
 
-/// Its directory was restored from a copy, or it was started again beside its successor.
+/// The coordinator's directory was restored from an old copy, or the coordinator was started again beside its
+/// successor.
 #[test]
 fn a_coordinator_that_stores_have_outlived_gives_nothing_more() {
     let recovery = recover(surveys(0), NOW_MS, false).unwrap();
@@ -219,7 +221,7 @@ fn a_store_that_was_away_comes_back_as_who_it_was() {
     );
     assert_eq!(view.cluster_version().unwrap().to_string(), "8.5.6", "what is not known of it counts for nothing");
     bench.put_store(description(3)).unwrap();
-    // It had died before it could say that it was made.
+    // The store had crashed before it could confirm its bootstrap.
     bench.confirm(3, 13).unwrap();
     assert_eq!(bench.get_layout(3, 13), Err(CoordinatorError::StoreBootstrapped { store: StoreId(3) }));
     let view = bench.machine.view(bench.at).unwrap();
@@ -283,7 +285,7 @@ fn the_replica_that_has_come_furthest_is_believed() {
     assert_eq!(routes, [(20, KeyRange::new("", "m")), (21, KeyRange::new("m", ""))]);
 }
 
-/// Most regions were under a rule with one replica, and the rule is lost.
+/// Most regions were under a placement rule with one replica, and that rule is lost.
 #[test]
 fn no_region_loses_replicas_because_most_regions_have_fewer() {
     let recovered = |most: &[u64], others: &[u64]| {

@@ -1,4 +1,5 @@
-//! What becomes of a damaged store (H5). Store 3 is the damaged one, and store 1 leads the only region.
+//! Tests how the coordinator replaces a damaged store (H5). Store 3 is the damaged one, and store 1 leads the only
+//! region. To *rebuild*, a server sets its data aside and joins as a new store. That needs the cluster's only *permit*.
 
 use std::time::Duration;
 
@@ -16,9 +17,9 @@ const SECOND: Duration = Duration::from_secs(1);
 struct Cluster {
     bench: Bench,
     region: RegionDescriptor,
-    /// The stores that report, beside the damaged one.
+    /// The undamaged stores that send heartbeats.
     sound: Vec<u64>,
-    /// What the leader says.
+    /// The stores whose members are up to date, according to the region's leader.
     keeps_up: Vec<u64>,
     scrubbed_ago_ms: Option<u64>,
     damaged: StoreStats,
@@ -81,7 +82,7 @@ impl Cluster {
         self.bench.ask(|reply| Request::StoreHeartbeat { stats: Box::new(stats), reply }).unwrap().repair
     }
 
-    /// All stores report for some seconds. Gives whether the damaged one may rebuild in the end.
+    /// Lets all stores report for some seconds. Returns whether the damaged store may rebuild in the end.
     fn run(&mut self, seconds: u32) -> bool {
         (0..seconds).fold(false, |_, _| {
             self.bench.pass(SECOND);
@@ -293,7 +294,7 @@ fn the_old_data_and_the_permit_go_last_and_a_second_rebuild_waits() {
     for store in [1, 2] {
         cluster.report(stats(store, store, None, &[]));
     }
-    // A person gives the old store up, while the region still lacks its new replica.
+    // A person declares the old store lost, while the region still lacks its new replica.
     cluster.bench.ask(|reply| Change::LoseStore { store: 3.into(), reply }).unwrap();
     assert!(cluster.report(stats(4, 3, None, &[3])).replaced.is_empty());
     assert!(cluster.bench.view().repair(4.into()).is_none());

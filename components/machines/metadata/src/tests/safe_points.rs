@@ -1,4 +1,5 @@
-//! Safe points, barriers, and the time by which they are judged (T17 to T19).
+//! Tests the GC safe points, the barriers (service GC safe points), and the clock by which barriers expire (T17 to
+//! T19).
 
 use std::time::Duration;
 
@@ -230,7 +231,7 @@ fn barriers_hold_and_expire_while_the_clock_is_behind() {
 fn barriers_are_bounded_and_expired_ones_make_room() {
     let mut bench = Bench::of_kind(ClusterKind::TXN);
     let barrier = Barrier { at: Timestamp(5), expires_unix_ms: bench.at.unix_ms + 30_000 };
-    // The birth is one of them.
+    // The record of the cluster's birth timestamp counts as one barrier.
     let records = (1..MAX_BARRIERS - 1).map(|store| crate::Record::Barrier(format!("store-{store}").into(), barrier));
     bench.durable.extend(records.map(|record| (record.key(), record.encode())));
     bench.restart();
@@ -263,7 +264,7 @@ fn the_first_ban_of_a_store_ends_the_history_of_a_transactional_cluster() {
     }
 }
 
-/// K17, W21
+/// The cluster's birth timestamp (W21) and the barrier of a log backup (K17) stay as records after they have expired.
 #[test]
 fn the_birth_and_the_hold_of_a_log_backup_outlast_their_time_and_a_recovery() {
     const HOLD: &str = "raftyard-hold-backup/7f";
@@ -282,7 +283,7 @@ fn the_birth_and_the_hold_of_a_log_backup_outlast_their_time_and_a_recovery() {
             bench.pass(2 * MINUTE);
         }
         let now = timestamp(&mut bench).get();
-        // This also forgets the expired barriers.
+        // Setting a barrier also deletes the expired ones.
         set_barrier(&mut bench, "other", now + 1).unwrap();
         bench.restart();
         assert_eq!(advance_txn(&mut bench, now).unwrap().blocker, None);

@@ -1,5 +1,5 @@
-//! Ticks, and the pauses, evictions and rules that people set: in force only when durable, and without a trace
-//! afterwards.
+//! Tests ticks, and the pauses of schedulers, evictions of leaders and placement rules that people set. Each is in
+//! force only when it is durable, and leaves no record after its end.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -58,7 +58,7 @@ fn rules(bench: &Bench) -> Vec<Rule> {
     rules
 }
 
-/// Lets time pass with its ticks, and ends their writes well.
+/// Lets time pass with its ticks, and lets their writes succeed.
 fn tick_for(bench: &mut Bench, duration: Duration) {
     for _ in 0..duration.as_millis() / TICK.as_millis() {
         bench.pass(TICK);
@@ -67,7 +67,7 @@ fn tick_for(bench: &mut Bench, duration: Duration) {
     }
 }
 
-/// A coordinator with a layout, whose regions have not reported: its schedulers do nothing.
+/// Returns a bootstrapped coordinator whose regions have not reported, so its schedulers do nothing.
 fn quiet() -> Bench {
     let mut bench = Bench::serving();
     bench.lay_out();
@@ -140,7 +140,7 @@ fn a_restart_lengthens_a_pause_by_less_than_a_minute() {
     pause(&mut bench, Scheduler::Fill, Some(10 * MINUTE)).unwrap();
     pause(&mut bench, Scheduler::Load, None).unwrap();
     tick_for(&mut bench, 3 * MINUTE + Duration::from_secs(59));
-    // The clock of another process has another origin.
+    // The monotonic clock of another process has another origin.
     bench.at.now = types::Instant(1);
     bench.at.unix_ms += DAY_MS;
     bench.notices.clear();
@@ -300,7 +300,7 @@ fn a_store_does_not_leave_while_a_rule_needs_it() {
     assert_eq!(remove(&mut bench, 3), Ok(StoreState::Offline));
 }
 
-/// They were written by a build that allows more. Going on would place regions against the rules.
+/// A newer build has written the rules. If the coordinator went on, it would place regions against them.
 #[test]
 fn rules_that_cannot_be_used_stop_it() {
     let mut bench = bench();
@@ -348,7 +348,8 @@ fn each_change_is_in_force_exactly_when_it_is_durable() {
     }
 }
 
-/// The settings that commit e2c77ee knows. It stops at any other, and at a tag above `0a`.
+/// The settings that the build of commit e2c77ee knows. That build refuses any other setting, and any record with a tag
+/// above `0a`.
 const EARLIER_SETTINGS: [&str; 19] = [
     "replication.max-replicas",
     "replication.location-labels",
@@ -384,7 +385,7 @@ fn records_unknown_to_earlier_release(bench: &Bench) -> usize {
 fn back_at_the_defaults_an_earlier_release_knows_every_record() {
     let mut bench = bench();
     let keys_before: Vec<_> = bench.durable.keys().cloned().collect();
-    // This one gets no record before level 2, which earlier releases refuse anyway.
+    // This setting gets no record before the cluster has level 2, which earlier releases refuse anyway.
     assert!(configure(&mut bench, &[("schedule.enable-rebuild", "false")]).is_err());
     let is_later = |name: &&str| !EARLIER_SETTINGS.contains(name) && *name != "schedule.enable-rebuild";
     let later: Vec<&str> = placement::config::SETTINGS.into_iter().filter(is_later).collect();
@@ -413,7 +414,8 @@ fn back_at_the_defaults_an_earlier_release_knows_every_record() {
     assert_eq!(bench.view().placement().config(), &PlacementConfig::default());
 }
 
-/// C11: a region may have moved to the store, and not have reported since.
+/// A region may have moved to the store, and may not have reported since. So old reports do not prove that the store is
+/// empty (C11).
 #[test]
 fn a_silent_store_is_not_buried_by_old_reports() {
     let mut bench = bench();

@@ -1,4 +1,5 @@
-//! The machine over a system region: its first records, who may join (C8), and the bound of its records (C1).
+//! Tests a coordinator that is hosted inside the stores, with its records in the system region: its first records,
+//! which stores may join (C8), and the size limit of its records (C1).
 
 use std::time::Duration;
 
@@ -58,7 +59,7 @@ fn seal(bench: &mut Bench) -> Result<(), CoordinatorError> {
     bench.ask(|reply| Change::Seal { reply })
 }
 
-/// The region reports voters on the stores 1 to 3.
+/// Sends a heartbeat in which the region has voters on the stores 1 to 3.
 fn report_copies(bench: &mut Bench, region: &RegionDescriptor) {
     let mut region = region.clone();
     region.peers.extend([2, 3].map(|store| Peer::voter((100 * region.id.0 + store).into(), store.into())));
@@ -128,7 +129,8 @@ fn a_server_joins_with_its_instance() {
     assert!(is_invalid(single.put_store(joiner(2))));
 }
 
-/// The terms of a successor begin at its version.
+/// Returns a coordinator whose system region comes from an unsafe recovery. The terms of such a region begin at its
+/// epoch version, which is a multiple of a million.
 fn recovered(admission: Admission) -> Bench {
     let mut bench = hosted(&founded(&config()).0, admission);
     bench.term.0 = 2_000_000;
@@ -248,7 +250,7 @@ fn full_records_take_no_new_record_and_every_new_bound() {
     assert!(is_full(&bench.put_store(large(refused))));
 }
 
-/// The single coordinator of [`operators::bench`] after all of its stores were upgraded.
+/// Returns the coordinator of [`operators::bench`], which is a process of its own, after all its stores were upgraded.
 fn upgraded() -> Bench {
     let mut bench = operators::bench();
     [1, 2, 3, 16].into_iter().for_each(|store| hear(&mut bench, store, Some(instance(store))).unwrap());
