@@ -25,5 +25,5 @@ mod sets;
 mod site;
 
 pub use commands::{Status, Verified};
-pub use record::{KEY, Record};
+pub use record::KEY;
 pub use site::{Error, Options, Outside, Site, Standby};

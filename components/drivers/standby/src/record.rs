@@ -44,7 +44,7 @@ pub(crate) struct Clocks {
 
 /// The value of [`KEY`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
-pub struct Record {
+pub(crate) struct Record {
     /// With another time than that of the cluster's role, the record is void.
     pub(crate) since: u64,
     pub(crate) address: String,
@@ -78,23 +78,47 @@ impl Record {
     }
 
     /// Any other bytes are no record: a client may have written them while the cluster was a primary.
-    pub fn decode(bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         serde_json::from_slice(bytes).ok()
     }
 
     /// As JSON.
-    pub fn encode(&self) -> Bytes {
+    pub(crate) fn encode(&self) -> Bytes {
         serde_json::to_vec(self).expect("a record is plain data").into()
     }
 
     /// The time of the checkpoint, by the standby's clock.
-    pub fn caught_up(&self) -> Option<Timestamp> {
+    pub(crate) fn caught_up(&self) -> Option<Timestamp> {
         let Clocks { primary, own } = self.clocks;
         Some(Timestamp(own).minus(Timestamp(primary).since(Timestamp(self.checkpoint?))))
     }
 
     /// About the primary's timestamp at one of the standby.
-    pub fn primary_time(&self, own: Timestamp) -> Timestamp {
+    pub(crate) fn primary_time(&self, own: Timestamp) -> Timestamp {
         Timestamp(self.clocks.primary).plus(own.since(Timestamp(self.clocks.own)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_keeps_its_bytes() {
+        let text = concat!(
+            r#"{"since":1,"address":"a:2","primary":{"cluster":3,"birth":4,"recoveries":5},"#,
+            r#""own":{"cluster":6,"birth":7,"recoveries":8},"clocks":{"primary":9,"own":10},"checkpoint":11,"#,
+            r#""torn":{"until":12,"whole_at":13},"needs_full_sync":true,"stopped":"why"}"#
+        );
+        assert_eq!(Record::decode(text.as_bytes()).map(|record| record.encode()), Some(text.into()));
+        assert!((0..text.len()).all(|end| Record::decode(&text.as_bytes()[..end]).is_none()));
+    }
+
+    #[test]
+    fn times_cross_between_clocks_that_are_a_minute_apart() {
+        let at = |seconds: u64| Timestamp::from_parts(seconds * 1000, 0);
+        let clocks = Clocks { primary: at(160).get(), own: at(100).get() };
+        let record = Record { clocks, checkpoint: Some(at(157).get()), ..Record::default() };
+        assert_eq!((record.caught_up(), record.primary_time(at(130))), (Some(at(97)), at(190)));
     }
 }

@@ -8,5 +8,4 @@ mod fake;
 mod planted;
 mod scenes;
 mod seeds;
-mod standby_record;
 mod workload;
