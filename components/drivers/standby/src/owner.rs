@@ -105,6 +105,7 @@ impl<'a> Owner<'a> {
 
     /// Call it when the record is consistent.
     pub(crate) async fn drop_fallback(&self) -> Result<()> {
+        assert!(self.role().is_consistent(), "M13: a torn standby keeps the hold on its last consistent state");
         Ok(self.site.client.remove_hold(ClusterRole::FALLBACK_HOLD).await?)
     }
 
@@ -122,6 +123,7 @@ impl<'a> Owner<'a> {
 
     /// Writes changes in small transactions. The committed record must be torn.
     pub(crate) async fn load(&self, mut writes: &[Write]) -> Result<()> {
+        assert!(!self.role().is_consistent(), "M13: only a torn standby takes writes without a checkpoint");
         let mut batches = Vec::new();
         while !writes.is_empty() {
             let mut bytes = 0;

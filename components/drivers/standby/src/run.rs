@@ -167,6 +167,7 @@ impl<'a> Run<'a> {
         let was_torn = record.torn.is_some();
         let is_above_parts = record.torn.is_none_or(|torn| at.get() >= torn.until || planted!("first-mark-is-whole"));
         if ends_full_sync || is_whole && is_above_parts {
+            assert!(ends_full_sync || record.checkpoint <= Some(at.get()), "M13: only a full sync lowers a checkpoint");
             (record.checkpoint, record.torn, record.needs_full_sync) = (Some(at.get()), None, false);
         } else if !is_whole {
             self.owner.tear(&mut record).await?;

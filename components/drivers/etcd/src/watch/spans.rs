@@ -99,6 +99,7 @@ impl Spans {
 
     /// Makes these ranges the current spans.
     pub fn replace(&mut self, mut ranges: Vec<KeyRange>, now: Instant) -> Vec<NewSpan> {
+        assert!(ranges.windows(2).all(|pair| !pair[0].overlaps(&pair[1])), "E18: the current spans share no key");
         for span in self.all.values_mut().filter(|span| span.is_current()) {
             match ranges.iter().position(|keys| *keys == span.keys) {
                 Some(at) => drop(ranges.remove(at)),

@@ -262,6 +262,7 @@ impl WatchStream {
 
     /// Gives up the keys of the watchers that have ended. Not while a new watch waits or is prepared.
     fn narrow(&mut self) {
+        assert!(self.waiting.is_none() && self.preparing.is_none(), "E18: a pending watch keeps its keys");
         self.wish = self.watchers.narrow();
         self.subscription.iter().for_each(|subscription| subscription.wish(self.wish.clone()));
     }
