@@ -33,7 +33,7 @@ pub async fn keep_history(context: &Context, lasting_failure: &Mutex<Option<Erro
     loop {
         let failure = advance_history(context).await.err();
         failures = if failure.is_some() { failures + 1 } else { 0 };
-        *lasting_failure.lock() = failure.filter(|_| failures > TOLERATED_FAILURES);
+        *lasting_failure.lock() = if failures > TOLERATED_FAILURES { failure } else { None };
         let period = context.config.history_period;
         context.host().sleep(if failures > 0 { period.min(RETRY_PAUSE) } else { period }).await;
     }

@@ -167,7 +167,10 @@ impl Context {
 
     /// The same for a record of Compact that is read already.
     pub fn oldest(&self, compacted: i64, wanted: i64) -> i64 {
-        self.origin().filter(|_| wanted >= revision::LEAST_REAL).map_or(compacted, |origin| origin.max(compacted))
+        match self.origin() {
+            Some(origin) if wanted >= revision::LEAST_REAL => origin.max(compacted),
+            _ => compacted,
+        }
     }
 
     /// The timestamp that shows the keys at a revision. No key was written before the first front began, so an older

@@ -137,7 +137,7 @@ impl Candidate {
         own.rev = found(&response, 1).map_or(0, |pair| pair.create_revision);
         let put_at = revision(response.header);
         let is_first = found(&response, 2).is_some_and(|oldest| oldest.key == own.key);
-        let won = response.header.filter(|_| is_first);
+        let won = if is_first { response.header } else { None };
         // An earlier call may have won with this key.
         Ok(Self { keeps_key: is_first && own.rev < put_at, front, own, put_at, won, counted })
     }
@@ -179,7 +179,7 @@ impl Candidate {
         // Another call has put the key last. It would delete the key when its caller leaves.
         let again = Request::RequestPut(PutRequest { ignore_value: true, ..put(own) });
         let response = front.run(Some(exists(own)), [again]).await?;
-        Ok(response.header.filter(|_| response.succeeded))
+        Ok(if response.succeeded { response.header } else { None })
     }
 }
 

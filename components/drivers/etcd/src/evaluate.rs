@@ -85,7 +85,8 @@ impl Run<'_, '_> {
         Box::pin(async move {
             let single = request.compare.iter().filter(|compare| compare.range_end.is_empty());
             // At a front each read is a round trip. As a rule the compares hold, or the other branch reads their keys.
-            let likely = request.success.iter().filter(|_| self.front.is_some()).filter_map(single_key);
+            let likely: &[RequestOp] = if self.front.is_some() { &request.success } else { &[] };
+            let likely = likely.iter().filter_map(single_key);
             self.prefetch(single.map(|compare| &compare.key).chain(likely).cloned().collect()).await?;
             let mut succeeded = true;
             for compare in &request.compare {
@@ -174,7 +175,7 @@ impl Run<'_, '_> {
             self.txn.put_listed(&stored, &records::encode(&pair), LeaseId(pair.lease as u64)).await?;
         }
         self.view.write(request.key.clone(), Some(pair));
-        Ok(PutResponse { header: self.header(), prev_kv: old.filter(|_| request.prev_kv) })
+        Ok(PutResponse { header: self.header(), prev_kv: if request.prev_kv { old } else { None } })
     }
 
     async fn delete(&mut self, request: &DeleteRangeRequest) -> Result<DeleteRangeResponse, Stop> {

@@ -67,10 +67,11 @@ async fn read(
         answer.add(pairs)?;
     }
     let plain = front.zip(view.plain_timestamp());
-    answer.count = match plain
-        .filter(|_| !pages.has_ended())
-        .and_then(|(context, at)| nearest_count(context, at, &keys))
-    {
+    let remembered = match plain {
+        Some((context, at)) if !pages.has_ended() => nearest_count(context, at, &keys),
+        _ => None,
+    };
+    answer.count = match remembered {
         // Go's client sends each page to the next front.
         Some((from, count)) => count - view.count(view.pages(&KeyRange::new(from, keys.start.clone()), false)).await?,
         None => answer.count + view.count(pages).await?,
@@ -164,10 +165,12 @@ impl<'a, 'b> Answer<'a, 'b> {
         });
         // A pair shares the memory of its whole page, unless it is copied.
         let is_sparse = self.is_filtered || request.keys_only || !self.takes_first();
-        for pair in pairs.iter_mut().filter(|_| is_sparse) {
-            let needs_value = !request.keys_only || request.sort_target() == SortTarget::Value;
-            pair.key = Bytes::copy_from_slice(&pair.key);
-            pair.value = if needs_value { Bytes::copy_from_slice(&pair.value) } else { Bytes::new() };
+        if is_sparse {
+            for pair in &mut pairs {
+                let needs_value = !request.keys_only || request.sort_target() == SortTarget::Value;
+                pair.key = Bytes::copy_from_slice(&pair.key);
+                pair.value = if needs_value { Bytes::copy_from_slice(&pair.value) } else { Bytes::new() };
+            }
         }
         self.room.take(pairs.iter().map(records::weight).sum())?;
         self.pairs.extend(pairs);

@@ -110,7 +110,7 @@ impl View {
         if let Some(txn) = &self.txn {
             let stored = records::stored_key(key);
             txn.depend_on(KeyRange::new(stored.clone(), successor(&stored)));
-            room.take(pair.as_ref().filter(|_| !has_room).map_or(0, records::weight))?;
+            room.take(if has_room { 0 } else { pair.as_ref().map_or(0, records::weight) })?;
         }
         self.read.insert(key.clone(), pair.clone());
         Ok(pair)
@@ -147,7 +147,9 @@ impl View {
 
     /// How many keys a walk still has.
     pub async fn count(&self, mut pages: Pages) -> Result<i64, txn::Error> {
-        if let Some(rest) = pages.rest.take_if(|_| !self.has_writes()) {
+        if !self.has_writes()
+            && let Some(rest) = pages.rest.take()
+        {
             return Ok(self.snapshot.count(rest).await? as i64);
         }
         let mut count = 0;

@@ -126,7 +126,10 @@ async fn transact(
     }
     loop {
         // An old leader knows no range locks, so the writers of a mutex or a key wait for each other here.
-        if let Some(name) = name.filter(|_| turn.is_none() && context.client().has_met_old_store()) {
+        if let Some(name) = name
+            && turn.is_none()
+            && context.client().has_met_old_store()
+        {
             turn = Some(
                 host.before(host.now() + TIMEOUT, context.writers.wait(name.clone())).await.ok_or(Error::Timeout)?,
             );

@@ -217,7 +217,7 @@ impl Standby<'_> {
         let own = &LongRead::begin(&self.own.client).await?;
         let role = self.own.role().await?;
         let record = Record::needed(Record::read(&self.own.client.snapshot(own.timestamp()), role).await?)?;
-        let Some(checkpoint) = record.checkpoint.filter(|_| record.torn.is_none()).map(Timestamp) else {
+        let (Some(checkpoint), None) = (record.checkpoint.map(Timestamp), record.torn) else {
             return Err(Error::Refused("this standby is not consistent yet: wait for its replicator".to_owned()));
         };
         let primary = self.primary_of(&record).await?;

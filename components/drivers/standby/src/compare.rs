@@ -67,13 +67,16 @@ struct Pages<'a> {
 
 impl<'a> Pages<'a> {
     fn new(side: Side<'_>, form: &'a Form, range: &KeyRange) -> Self {
-        let (snapshot, form) = (side.client.snapshot(side.at), Some(form).filter(|_| !side.is_stored));
+        let snapshot = side.client.snapshot(side.at);
+        let form = if side.is_stored { None } else { Some(form) };
         Self { snapshot, form, rest: Some(range.clone()), pairs: VecDeque::new(), count: 0 }
     }
 
     /// Afterwards it has pairs, or has ended.
     async fn fill(&mut self) -> Result<()> {
-        while let Some(range) = self.rest.clone().filter(|_| self.pairs.is_empty()) {
+        while self.pairs.is_empty()
+            && let Some(range) = self.rest.clone()
+        {
             let (snapshot, form, range) = (&self.snapshot, self.form, &range);
             let read = || async move {
                 let (mut page, rest) = snapshot.scan_versioned(range.clone(), PAGE).await?;

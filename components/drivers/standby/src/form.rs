@@ -72,9 +72,9 @@ impl Form {
     ) -> Result<BTreeMap<Bytes, Option<Tie>>, Error> {
         let mut spaces = BTreeMap::<&[u8], Vec<Pair>>::new();
         for pair in pairs.iter().filter(|_| !planted!("ownership-copied")) {
-            self.space_of_ownership(&pair.0)
-                .into_iter()
-                .for_each(|it| spaces.entry(it).or_default().push(pair.clone()));
+            if let Some(space) = self.space_of_ownership(&pair.0) {
+                spaces.entry(space).or_default().push(pair.clone());
+            }
         }
         let mut questions = Vec::new();
         for (space, pairs) in &spaces {

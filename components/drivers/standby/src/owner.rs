@@ -126,13 +126,16 @@ impl<'a> Owner<'a> {
         assert!(!self.role().is_consistent(), "M13: only a torn standby takes writes without a checkpoint");
         let mut batches = Vec::new();
         while !writes.is_empty() {
-            let mut bytes = 0;
-            let fits = |(key, value): &&Write| {
+            let (mut count, mut bytes) = (0, 0);
+            for (key, value) in writes.iter().take(BATCH_KEYS) {
                 bytes += key.len() + value.as_ref().map_or(0, Bytes::len);
-                bytes <= BATCH_BYTES
-            };
+                if bytes > BATCH_BYTES {
+                    break;
+                }
+                count += 1;
+            }
             let batch;
-            (batch, writes) = writes.split_at(writes.iter().take(BATCH_KEYS).take_while(fits).count().max(1));
+            (batch, writes) = writes.split_at(usize::max(count, 1));
             batches.push(self.write(batch, None));
         }
         in_parallel(BATCHES, batches.into_iter()).try_collect::<Vec<_>>().await.map(drop)

@@ -197,7 +197,9 @@ impl Standby<'_> {
         let client = &self.own.client;
         client.spread_epoch(self.own.role().await?.epoch).await?;
         let forget = |txn: Transaction| async move {
-            txn.get(KEY).await?.iter().for_each(|_| txn.delete(KEY));
+            if txn.get(KEY).await?.is_some() {
+                txn.delete(KEY);
+            }
             Ok(())
         };
         retry(|| client.transact(forget)).await

@@ -50,7 +50,7 @@ impl<'a> Run<'a> {
         if record.torn.is_none() {
             owner.drop_fallback().await?;
         }
-        let held = Timestamp(record.checkpoint.filter(|_| !record.needs_full_sync).unwrap_or(0));
+        let held = if record.needs_full_sync { Timestamp::ZERO } else { Timestamp(record.checkpoint.unwrap_or(0)) };
         Ok(Self { standby, owner, primary, record: Mutex::new(record), held: Mutex::new(held) })
     }
 

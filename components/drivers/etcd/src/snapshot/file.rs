@@ -227,7 +227,10 @@ impl<'a> SnapshotFile<'a> {
         self.keys.values().map(|version| {
             let bytes = read(self.source, version.place, version.bytes as u64)?;
             let is_same = xxh3_64(&bytes) == version.hash;
-            KeyValue::decode(bytes).ok().filter(|_| is_same).ok_or_else(|| damaged("it has changed since its check"))
+            match KeyValue::decode(bytes) {
+                Ok(pair) if is_same => Ok(pair),
+                _ => Err(damaged("it has changed since its check")),
+            }
         })
     }
 }

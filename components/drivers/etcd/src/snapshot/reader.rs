@@ -99,8 +99,10 @@ impl Pair {
     /// The root of the bucket that this pair is.
     pub fn bucket(&self) -> Result<Link, FileError> {
         let mut value = &self.value.bytes[..];
-        let inline = self.value.part(BUCKET_BYTES, value.len().saturating_sub(BUCKET_BYTES)).filter(|_| self.is_bucket);
-        let inline = inline.ok_or_else(|| damaged("its list of buckets has something else"))?;
+        let inline = self.value.part(BUCKET_BYTES, value.len().saturating_sub(BUCKET_BYTES));
+        let (Some(inline), true) = (inline, self.is_bucket) else {
+            return Err(damaged("its list of buckets has something else"));
+        };
         Ok(match value.get_u64_le() {
             0 => Link::Inline(inline),
             page => Link::Page(page),

@@ -242,8 +242,11 @@ pub async fn give_up(client: &Client) -> Result<bool, RestoreError> {
     let take_over = |txn: Transaction| async move {
         let marker = txn.get(RESTORING).await?;
         let began = txn.start().await?;
-        marker.iter().for_each(|_| txn.put(RESTORING, began.get().to_be_bytes()));
-        Ok::<_, txn::Error>(marker.map(|_| began))
+        if marker.is_none() {
+            return Ok(None);
+        }
+        txn.put(RESTORING, began.get().to_be_bytes());
+        Ok::<_, txn::Error>(Some(began))
     };
     // First: a run that is still alive must write no more leased keys.
     let Some(began) = client.transact(take_over).await? else { return Ok(false) };

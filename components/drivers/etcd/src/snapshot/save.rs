@@ -89,7 +89,7 @@ impl Saving<'_> {
         let is_same = self.write_pages().await? == extent;
         // Before the hash, which makes a client take the file for whole.
         self.read.check_range_deletes(records::keys_and_leases()).await?;
-        let Some((hash, _)) = self.sent.take().filter(|_| is_same) else {
+        let (Some((hash, _)), true) = (self.sent.take(), is_same) else {
             return Err(Error::Invalid("a range delete has removed keys during the snapshot: save again".to_owned()));
         };
         let hash = Bytes::copy_from_slice(hash.finish().as_ref());

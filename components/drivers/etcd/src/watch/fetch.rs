@@ -70,7 +70,9 @@ impl Queue {
     fn push(&mut self, waiter: Waiter) -> bool {
         let bounds = (waiter.subject.keys.start.clone(), waiter.subject.keys.end.clone());
         let is_new = !self.waiters.contains_key(&bounds);
-        self.order.extend(is_new.then(|| bounds.clone()));
+        if is_new {
+            self.order.push_back(bounds.clone());
+        }
         self.waiters.entry(bounds).or_default().push(waiter);
         let needs_lane = is_new && self.busy_lanes < LANES;
         self.busy_lanes += usize::from(needs_lane);
@@ -91,7 +93,13 @@ impl Queue {
     /// Forgets the watchers that have left. They would pile up while the lanes wait for a region.
     pub fn prune(&mut self) {
         self.waiters.values_mut().for_each(|waiters| waiters.retain(|waiter| !waiter.sender.is_canceled()));
-        self.order.retain(|bounds| !self.waiters[bounds].is_empty() || self.waiters.remove(bounds).is_none());
+        for bounds in std::mem::take(&mut self.order) {
+            if self.waiters[&bounds].is_empty() {
+                self.waiters.remove(&bounds);
+            } else {
+                self.order.push_back(bounds);
+            }
+        }
     }
 }
 

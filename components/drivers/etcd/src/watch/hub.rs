@@ -174,8 +174,13 @@ impl Hub {
         let now = self.context.host().now();
         let state = &mut *self.state.lock();
         state.bell = Some(bell);
-        let wishes = state.streams.values().filter_map(|place| place.wish.as_ref());
-        let open = Vec::from_iter(wishes.filter(|wish| !state.spans.serve(wish, now) || shrinks).cloned());
+        let mut open = Vec::<KeyRange>::new();
+        for wish in state.streams.values().filter_map(|place| place.wish.as_ref()) {
+            let is_served = state.spans.serve(wish, now);
+            if !is_served || shrinks {
+                open.push(wish.clone());
+            }
+        }
         let mut staying = state.spans.used(now, self.context.config.spans.period);
         staying.retain(|keys| !shrinks || !open.iter().any(|wish| keys.encloses(wish)));
         (staying, open)
@@ -268,7 +273,11 @@ impl State {
     fn wake_all(&mut self) {
         for place in self.streams.values_mut() {
             place.is_outdated = true;
-            place.sleeper.iter_mut().filter_map(|sleeper| sleeper.waker.take()).for_each(Waker::wake);
+            if let Some(sleeper) = &mut place.sleeper
+                && let Some(waker) = sleeper.waker.take()
+            {
+                waker.wake();
+            }
         }
     }
 }
@@ -313,7 +322,7 @@ impl Subscription {
             if has_news || place.is_outdated {
                 return false;
             }
-            let keys = keys.filter(|_| !waits_for_mark).cloned();
+            let keys = if waits_for_mark { None } else { keys.cloned() };
             place.sleeper = Some(Sleeper { span: next.map(|(id, _)| id), keys, waker: Some(waker.clone()), position });
             true
         })

@@ -159,8 +159,8 @@ impl Pages {
 
     /// The reader of the page before, or else a new one.
     async fn reader(&self, subject: &Subject, after: i64) -> Result<Reader, WatchError> {
-        let is_before = |page: &&mut Page| page.ring.mark == after && page.subject == *subject;
-        let waiting = self.cache.lock().iter_mut().filter(is_before).find_map(|page| page.reader.take());
+        let is_before = |page: &&mut Page| page.ring.mark == after && page.subject == *subject && page.reader.is_some();
+        let waiting = self.cache.lock().iter_mut().find(is_before).and_then(|page| page.reader.take());
         if let Some(reader) = waiting {
             return Ok(reader);
         }

@@ -74,7 +74,9 @@ impl Span {
 impl Spans {
     /// The open spans that have all these keys.
     pub fn feeds<'a>(&'a self, keys: &KeyRange) -> impl Iterator<Item = (SpanId, &'a Span, &'a Feed)> {
-        self.all.iter().filter_map(|(id, span)| Some((*id, span, span.feed.as_ref().filter(|_| span.has(keys))?)))
+        self.all
+            .iter()
+            .filter_map(|(id, span)| if span.has(keys) { Some((*id, span, span.feed.as_ref()?)) } else { None })
     }
 
     /// The youngest span that has the next events above a revision, or else the youngest one that will get them.
@@ -88,7 +90,9 @@ impl Spans {
     /// Notes a wish at the current span that has its keys. False if there is none.
     pub fn serve(&mut self, wish: &KeyRange, now: Instant) -> bool {
         let span = self.all.values_mut().find(|span| span.is_current() && span.keys.encloses(wish));
-        span.map(|span| span.used = now).is_some()
+        let Some(span) = span else { return false };
+        span.used = now;
+        true
     }
 
     /// The keys of the current spans that were used within a period.
@@ -209,9 +213,9 @@ pub fn cut(mut ranges: Vec<KeyRange>, most: usize) -> Vec<KeyRange> {
     gaps.truncate(most - 1);
     let mut spans = Vec::<KeyRange>::new();
     for (at, range) in ranges.into_iter().enumerate() {
-        match spans.last_mut().filter(|_| !gaps.contains(&at)) {
-            Some(last) => last.end = range.end,
-            None => spans.push(range),
+        match spans.last_mut() {
+            Some(last) if !gaps.contains(&at) => last.end = range.end,
+            _ => spans.push(range),
         }
     }
     spans

@@ -197,7 +197,9 @@ impl WatchStream {
         }
         if self.waiting.is_some() {
             let is_read = self.wish.as_ref().is_some_and(|wish| self.hub.reach(wish).is_some());
-            self.waiting.take_if(|_| is_read).into_iter().for_each(|request| self.prepare(Prepared::Create(request)));
+            if is_read && let Some(request) = self.waiting.take() {
+                self.prepare(Prepared::Create(request));
+            }
             return Ok(is_read);
         }
         let Poll::Ready(Some(request)) = self.requests.poll_next_unpin(task) else { return Ok(false) };
@@ -308,7 +310,8 @@ impl WatchStream {
         let done = if has_start { origin.max(request.start_revision - 1) } else { present };
         let watcher =
             Watcher { keys: keys_of(&request), request, done, is_open: false, is_quiet: true, _permit: permit };
-        self.watchers.add(id, watcher, has_start.then(|| self.hub.checks.join()));
+        let check = if has_start { Some(self.hub.checks.join()) } else { None };
+        self.watchers.add(id, watcher, check);
         Ok(id)
     }
 

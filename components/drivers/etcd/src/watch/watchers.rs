@@ -47,8 +47,8 @@ impl Watcher {
 
     /// The event as this watcher gets it. It shares the bytes of the original.
     fn shape(&self, event: &Event) -> Event {
-        let prev_kv = event.prev_kv.as_ref().filter(|_| self.request.prev_kv);
-        Event { r#type: event.r#type, kv: event.kv.clone(), prev_kv: prev_kv.cloned() }
+        let prev_kv = if self.request.prev_kv { event.prev_kv.clone() } else { None };
+        Event { r#type: event.r#type, kv: event.kv.clone(), prev_kv }
     }
 }
 
