@@ -1,4 +1,9 @@
-//! The commands that keep a standby: `create`, `replicate`, `verify`, and its status (M11, M12, M15).
+//! The commands that set up and maintain a standby: `create`, `replicate`, `verify` and `status` (M11, M12, M15).
+//!
+//! The standby stores a replication *record*. It names the primary, and has the *checkpoint*: the primary's timestamp
+//! up to which the standby has all changes. A *full sync* compares all keys, and writes the differences. Before a
+//! command or a replicator writes, it takes a new *epoch*, the standby's fencing token, which shuts out all other
+//! writers.
 
 use std::time::Duration;
 
@@ -18,27 +23,29 @@ use crate::run::{REPORT_PERIOD, Run};
 use crate::sets::DESTROYS;
 use crate::site::{Error, Result, Site, Standby};
 
-/// After so long without a report, another replicator takes over.
+/// A replicator takes over when the owner of the epoch has sent no heartbeat to the coordinator for this time.
 const SILENCE: Duration = Duration::from_secs(10);
-/// A promotion moves the timestamps of the standby above those of the primary, for good.
+/// How far the primary's TSO may be ahead of the standby's. A promotion moves the standby's TSO above the primary's,
+/// and that cannot be undone.
 const MAX_LEAD: Duration = Duration::from_secs(24 * 3600);
 /// The most keys that `verify` names.
 const NAMED_KEYS: usize = 10;
 
-/// What a standby knows of its primary.
+/// The state of a standby's replication.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
     /// Where the replicator reaches the primary.
     pub address: String,
     /// The id of the primary.
     pub primary: u64,
-    /// The last timestamp of the primary that the standby has had as a whole.
+    /// The primary's timestamp of the last consistent state that the standby has had.
     pub checkpoint: Option<Timestamp>,
     /// The time since the checkpoint.
     pub lag: Option<Duration>,
-    /// Whether the data equal the checkpoint.
+    /// Whether the standby's data equal the primary's at the checkpoint. False during a copy that needs several
+    /// transactions.
     pub is_consistent: bool,
-    /// Why no replicator may go on.
+    /// The reason why replication has stopped until an operator acts, if it has.
     pub stopped: Option<String>,
 }
 
@@ -47,16 +54,16 @@ pub struct Status {
 pub struct Verified {
     /// The timestamp of the primary that was compared.
     pub checkpoint: Timestamp,
-    /// The primary's keys there.
+    /// How many keys the primary has at that timestamp.
     pub keys: u64,
     /// How many keys differ.
     pub differences: u64,
-    /// Some of them.
+    /// The first few differing keys that were found.
     pub differing: Vec<Bytes>,
 }
 
 impl Standby<'_> {
-    /// `None` in a primary, and in a standby without a primary.
+    /// Returns the state of the replication, or `None` in a primary, and in a standby that follows no primary.
     ///
     /// # Errors
     /// When the cluster does not answer.
@@ -73,11 +80,11 @@ impl Standby<'_> {
         }))
     }
 
-    /// Makes this cluster a standby of the primary at an address, and orders a full sync. Without `replace`, a standby
-    /// of that primary only takes the address.
+    /// Makes this cluster a standby of the primary at `address`, and orders a full sync, which the replicator then
+    /// runs. If the cluster already follows that primary and `replace` is false, only the stored address changes.
     ///
     /// # Errors
-    /// `Refused` changes nothing, unless it says so.
+    /// After `Refused` the cluster is unchanged, unless the text of the error says otherwise.
     pub async fn create(&self, address: &str, replace: bool) -> Result<()> {
         let primary = self.outside.connect(address).await?;
         let clocks = self.check_new_primary(&primary).await?;
@@ -92,14 +99,14 @@ impl Standby<'_> {
         let address = address.to_owned();
         let record = match owner.record().await? {
             Some(old) if is_kept(&old) => Record { address, ..old },
-            // A client may have written until the fence.
+            // Check again: a client may have written between the first check and the new epoch.
             _ if !replace && self.has_keys().await? => {
                 let advice = "a client has just written to this cluster, which now takes no writes: give --replace to \
                               lose its keys, or run `raftyard ctl standby failover` to keep them";
                 return Err(Error::Refused(advice.to_owned()));
             }
             old => {
-                // Until the full sync ends, a failover can go back to the old checkpoint.
+                // Keep the old checkpoint, so that a failover can roll back to it until the full sync ends.
                 let old = old.filter(|old| old.own == own).unwrap_or(Record { clocks, ..Record::default() });
                 let since = owner.role().since.get();
                 let mut record =
@@ -112,6 +119,7 @@ impl Standby<'_> {
         owner.release().await
     }
 
+    /// Checks that this cluster can follow `primary`. Returns the present timestamps of both clusters.
     async fn check_new_primary(&self, primary: &Site) -> Result<Clocks> {
         let refuse = |text: &str| Err(Error::Refused(text.to_owned()));
         if primary.id == self.own.id {
@@ -145,7 +153,8 @@ impl Standby<'_> {
         Ok(false)
     }
 
-    /// Connects to the primary of a record, if both clusters still have the history that the record names.
+    /// Connects to the primary that a record names. Fails if replication has stopped, or if either cluster was replaced
+    /// or recovered since the record was written.
     pub(crate) async fn primary_of(&self, record: &Record) -> Result<Site> {
         if let Some(cause) = &record.stopped {
             return Err(Error::Refused(cause.clone()));
@@ -164,8 +173,8 @@ impl Standby<'_> {
         Err(Error::broken(&cause))
     }
 
-    /// Runs the replicator. It waits while this cluster is a primary, or has another replicator. It ends only with
-    /// an error that needs a person.
+    /// Runs the replicator. It waits while this cluster is a primary, or while another replicator is active. It returns
+    /// only with an error that needs an operator.
     pub async fn replicate(&self) -> Error {
         let mut epoch = Timestamp::ZERO;
         let mut last_address = None;
@@ -179,7 +188,10 @@ impl Standby<'_> {
         }
     }
 
-    /// `epoch` is the last one that this replicator has asked for. Gives the reason for a wait.
+    /// Replicates under one epoch until an error occurs, or returns the reason why the replicator must wait.
+    ///
+    /// `epoch` is the last epoch that this replicator has tried to take. If the standby still has it, the replicator
+    /// need not wait for a missed heartbeat.
     async fn replicate_once(&self, epoch: &mut Timestamp, last_address: &mut Option<String>) -> Result<&'static str> {
         let role = self.own.role().await?;
         let Some(record) = Record::newest(&self.own, role).await? else {
@@ -192,7 +204,8 @@ impl Standby<'_> {
         if role.epoch != *epoch && self.own.client.timestamp().await?.since(role.heard) < SILENCE {
             return Ok("another replicator or command is at work, or was until a moment ago");
         } else if record.stopped.as_deref() == Some(ROLLS_BACK) {
-            // That command sends no reports, and this site needs its replicator again after a failback.
+            // Wait, and do not exit: this site needs its replicator again when it becomes a standby later. Do not take
+            // over either: a failover sends no heartbeats while it rolls back.
             return Ok(ROLLS_BACK);
         }
         let primary = self.primary_of(&record).await?;

@@ -1,4 +1,10 @@
-//! The differences between two snapshots: for a full sync, a rollback, and `verify` (M12, M13, M15).
+//! Compares all keys of two snapshots, and finds the writes that make the second one equal to the first (M12, M13,
+//! M15).
+//!
+//! A full sync applies these writes to copy the primary to the standby. A failover applies them to roll the standby
+//! back to an older snapshot of its own. `verify` only counts them.
+//!
+//! Some values change when they are copied to another cluster. `form.rs` converts them into this *form of a copy*.
 
 use std::cmp::Ordering;
 use std::collections::VecDeque;
@@ -13,23 +19,23 @@ use crate::form::{Form, Pair, is_local};
 use crate::owner::{Owner, Write};
 use crate::site::{Result, retry};
 
-/// So many regions are compared at a time.
+/// The most regions that are compared at a time.
 const WORKERS: usize = 4;
 const PAGE: VersionScan = VersionScan { limit: 4096, is_backward: false, keys_only: false };
 
-/// A cluster at one timestamp, which a hold or a barrier keeps.
+/// One side of a comparison: a cluster at one timestamp. The caller protects that timestamp from GC.
 #[derive(Clone, Copy)]
 pub(crate) struct Side<'a> {
     pub(crate) client: &'a Client,
     pub(crate) at: Timestamp,
-    /// Whether its pairs are taken as they are stored, and not in the form of a copy.
+    /// Whether the pairs are compared as they are stored. Otherwise they are first converted into the form of a copy.
     pub(crate) is_stored: bool,
 }
 
-/// Takes the writes that would make a page of the second side equal to the first one.
+/// A callback for each compared page. It gets the writes that would make the `found` side equal to the `wanted` side.
 type OnPage<'a> = &'a (dyn Fn(Vec<Write>) -> BoxFuture<'a, Result<()>> + Sync);
 
-/// Gives the number of the wanted pairs.
+/// Compares all keys, and passes the differences to `on_page`. Returns the number of pairs on the `wanted` side.
 pub(crate) async fn compare(wanted: Side<'_>, found: Side<'_>, on_page: OnPage<'_>) -> Result<u64> {
     let form = &Form::new(wanted.client);
     let compare_part = |range: KeyRange| async move {
@@ -46,7 +52,8 @@ pub(crate) async fn compare(wanted: Side<'_>, found: Side<'_>, on_page: OnPage<'
     in_parallel(WORKERS, parts.into_iter()).try_collect::<Vec<u64>>().await.map(|counts| counts.iter().sum())
 }
 
-/// Makes a standby a copy of a snapshot, and gives the number of its pairs. The committed record must be torn.
+/// Makes a standby equal to the snapshot of `client` at `at`, and returns the number of pairs in that snapshot. The
+/// writes take many transactions, so the standby's committed record must already be marked as torn (inconsistent).
 pub(crate) async fn full_sync(client: &Client, at: Timestamp, owner: &Owner<'_>) -> Result<u64> {
     let read = &LongRead::begin(&owner.site.client).await?;
     let found = Side { client: &owner.site.client, at: read.timestamp(), is_stored: true };
@@ -57,6 +64,7 @@ pub(crate) async fn full_sync(client: &Client, at: Timestamp, owner: &Owner<'_>)
     compare(Side { client, at, is_stored: false }, found, &load).await
 }
 
+/// Reads one side of a comparison within one range, page by page.
 struct Pages<'a> {
     snapshot: Snapshot,
     form: Option<&'a Form>,
@@ -72,7 +80,7 @@ impl<'a> Pages<'a> {
         Self { snapshot, form, rest: Some(range.clone()), pairs: VecDeque::new(), count: 0 }
     }
 
-    /// Afterwards it has pairs, or has ended.
+    /// Reads pages until `pairs` is not empty, or the range has ended.
     async fn fill(&mut self) -> Result<()> {
         while self.pairs.is_empty()
             && let Some(range) = self.rest.clone()
@@ -98,7 +106,8 @@ impl<'a> Pages<'a> {
     }
 }
 
-/// Takes pairs from both sides, until one of them needs its next page.
+/// Consumes pairs of both sides in key order, until one side needs its next page. Returns the writes for the keys that
+/// differ.
 fn differences(wanted: &mut Pages<'_>, found: &mut Pages<'_>) -> Vec<Write> {
     let mut writes = Vec::new();
     while !wanted.needs_page() && !found.needs_page() {

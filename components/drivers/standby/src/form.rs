@@ -1,4 +1,14 @@
-//! The form of a pair in a copy (M14). Some values rely on the timestamps of their cluster, and a copy has other ones.
+//! Converts the key-value pairs of one cluster into the *form* that they must have in a copy (M14).
+//!
+//! A copied pair gets a new commit timestamp, but two kinds of values rely on the timestamps of their own cluster:
+//! - A value of the etcd port takes its mod revision from its commit timestamp. The copy stores that revision in the
+//!   value.
+//! - A key is attached to a lease by two records. The *ownership record* `o/key` names the lease, and has a hash of the
+//!   key's value. The *entry* `k/id/key` lists the key under its lease, and names the start timestamp of the put. A
+//!   later write without a lease may leave both records in place; the changed timestamp then shows that the key is
+//!   *freed* from the lease. A copy has only the hash to go by, so it must not get the ownership record of a freed key.
+//!
+//! The records of leases lie below a key prefix, which is called a *space*. A cluster can have several spaces.
 
 use std::collections::BTreeMap;
 
@@ -11,28 +21,32 @@ use types::{KeyRange, planted, successor};
 
 use crate::record::KEY;
 
-/// The records `o/key` of one question to a cluster, and how many questions are under way.
+/// The most ownership records that one request checks.
 const JUDGED_AT_ONCE: usize = 64;
+/// The most such requests that run at a time.
 const QUESTIONS: usize = 16;
 
 pub(crate) type Pair = (Bytes, Bytes);
 
-/// The records of a key that has a lease, in a copy.
+/// A lease attachment in a copy: the two records that attach a key to its lease.
 pub(crate) struct Tie {
-    /// The value of `o/key`.
+    /// The value of the ownership record `o/key`.
     pub(crate) ownership: Bytes,
     /// The key of the entry `k/id/key`, whose value is empty.
     pub(crate) entry: Bytes,
 }
 
-/// Whether a key tells of its own cluster, and is never copied (M11).
+/// Returns whether a key describes its own cluster, as the replication record and etcd's member list do. Such a key is
+/// never copied (M11).
 pub(crate) fn is_local(key: &[u8]) -> bool {
     key == KEY || etcd::is_of_cluster(key)
 }
 
-/// Knows the spaces of leases (J14).
+/// Converts pairs into the form of a copy. It recognizes the records of leases in all spaces (J14).
 pub(crate) struct Form {
+    /// The space of the etcd port's leases.
     of_port: LeaseRecords,
+    /// The space that `txn.lease-prefix` names.
     own: LeaseRecords,
 }
 
@@ -42,18 +56,19 @@ impl Form {
         Self { of_port: LeaseRecords::new(etcd::LEASES), own: LeaseRecords::new(own) }
     }
 
-    /// The prefix of a record `o/key`; `None` for any other key.
+    /// Returns the prefix of the space if the key is an ownership record `o/key`, and otherwise `None`.
     pub(crate) fn space_of_ownership<'a>(&self, key: &'a [u8]) -> Option<&'a [u8]> {
         self.of_port.space_of_ownership(key).or_else(|| self.own.space_of_ownership(key))
     }
 
-    /// The value in a copy, of any pair but a record `o/key`.
+    /// Returns the value that a pair has in a copy. An ownership record passes unchanged, and needs a further check.
     pub(crate) fn value(&self, pair: Versioned) -> Bytes {
-        // Back at its own cluster, such an entry would take the replicator's put for one that frees the key (X14).
+        // An entry loses the start timestamp of its put. After a switchover the entry may be copied back to its first
+        // cluster. There the replicator's put of the key has another timestamp, so the key would seem freed (X14).
         if self.own.names_writer(&pair.key, &pair.value) { Bytes::new() } else { etcd::copied_value(pair) }
     }
 
-    /// A page of a snapshot, as a copy has it.
+    /// Converts a page of a snapshot into the pairs of a copy. The ownership records of freed keys are left out.
     pub(crate) async fn page(&self, snapshot: &Snapshot, page: Vec<Versioned>) -> Result<Vec<Pair>, Error> {
         let pairs = Vec::from_iter(page.into_iter().map(|pair| (pair.key.clone(), self.value(pair))));
         let mut ties = self.ties(snapshot, &pairs).await?;
@@ -64,7 +79,8 @@ impl Form {
         Ok(pairs.into_iter().filter_map(in_copy).collect())
     }
 
-    /// Judges the records `o/key` among some pairs of a snapshot. A freed key has no tie (K20).
+    /// Checks each ownership record among `pairs` against its key in the snapshot. Returns the lease attachment for the
+    /// key of each record, or `None` if the leased key was freed (K20).
     pub(crate) async fn ties(
         &self,
         snapshot: &Snapshot,
@@ -86,7 +102,7 @@ impl Form {
         Ok(answers.into_iter().flatten().collect())
     }
 
-    /// For each space with records `o/key` in a snapshot, a range that has all of them.
+    /// Returns, for each space that has ownership records in the snapshot, a range that encloses all these records.
     pub(crate) async fn ownerships(&self, snapshot: &Snapshot) -> Result<BTreeMap<Bytes, KeyRange>, Error> {
         let mut spaces = vec![self.of_port.prefix().clone(), self.own.prefix().clone()];
         let mut rest = LeaseRecords::all_spaces();
@@ -108,9 +124,11 @@ impl Form {
     }
 }
 
+/// Checks some ownership records of one space. Returns the key of each record, with its lease attachment if that holds.
 async fn judge(snapshot: &Snapshot, records: LeaseRecords, pairs: &[Pair]) -> Result<Vec<(Bytes, Option<Tie>)>, Error> {
     let judged = txn::judge_ownerships(snapshot, &records, pairs).await?;
-    // A record has the hash of its key's value, and the values of the etcd port get another form.
+    // An ownership record has the hash of its key's value. A value of the etcd port changes in a copy, so its hash is
+    // computed anew.
     let of_port = judged.iter().filter(|(key, lease)| lease.is_some() && key.starts_with(etcd::PREFIX));
     let mut values = snapshot.batch_get_versioned(of_port.map(|(key, _)| key.clone()).collect()).await?;
     let stored = BTreeMap::from_iter(pairs.iter().cloned());

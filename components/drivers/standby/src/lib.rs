@@ -1,14 +1,26 @@
-//! A standby cluster: asynchronous replication from a primary, and the changes of their roles.
+//! A standby cluster: asynchronous replication from a primary cluster, and the changes of their roles.
 //!
-//! [`Standby`] has the commands of `raftyard ctl standby`, as futures over two [`Site`]s.
+//! To restore a lost site from a backup takes hours. A standby is a second cluster that stays seconds behind the
+//! primary, and can take its place. A *replicator* watches all keys of the primary, and writes the changes to the
+//! standby. Its *checkpoint* is the primary's timestamp up to which the standby has all changes.
+//!
+//! For example, a client moves money from key `a` to key `b`, and commits at timestamp 100. The replicator collects
+//! changes until the resolved ts of its watch is at least 100, say 105. It then writes `a`, `b` and "checkpoint 105" to
+//! the standby in one transaction. If it wrote each change as it arrived, a failover could keep `a` without `b`.
+//!
+//! [`Standby`] has the commands of `raftyard ctl standby`, as futures over two clusters, each of which is a [`Site`].
 //! `docs/internals/design/standby.md` has the rules M8 to M17.
 //!
 //! Invariants:
-//! - Only the owner of a standby's epoch writes there (M8, M9).
-//! - The checkpoint commits together with its changes. While the record does not say otherwise, each snapshot of the
-//!   standby equals the primary at that checkpoint (M10, M13).
-//! - All state is in the two clusters, so an error is handled as a kill, and each command may be repeated (M11).
-//! - Only `create` orders a full sync (M12).
+//! - A standby has a fencing token, its *epoch*. Only the replicator or command that has set the present epoch can
+//!   write to the standby (M8, M9).
+//! - The checkpoint commits together with its changes. So each snapshot of the standby equals the primary at that
+//!   checkpoint, unless the standby is marked as *torn*: in the middle of a copy that needs several transactions (M10,
+//!   M13).
+//! - All state is stored in the two clusters. So an error needs no other handling than a crash of the process, and each
+//!   command may be repeated (M11).
+//! - Only the command `create` orders a *full sync*, which compares all keys and overwrites the differences. A
+//!   replicator that did so by itself could wipe the best copy that is left (M12).
 //!
 //! This crate must never know a socket, read a clock or start a thread, so the simulator runs it as it is.
 //!

@@ -1,4 +1,12 @@
-//! The owner of a standby's epoch, who alone may write there (M8, M9).
+//! Writes to a standby, and changes its role, under a fencing token (M8, M9).
+//!
+//! The token is called the *epoch*, and has nothing to do with the epoch of a region. The standby's coordinator (PD)
+//! stores it as a part of the cluster's *role*. A replicator or a command becomes the *owner* by a compare-and-swap of
+//! the epoch, and the stores then refuse all other writers.
+//!
+//! The owner's *reports* to the coordinator are its heartbeats. They also say how recent the *checkpoint* is (the
+//! primary's timestamp up to which the standby has all changes), and whether the standby is *torn*, which means that it
+//! may have only a part of a transaction.
 
 use std::time::Duration;
 
@@ -13,21 +21,25 @@ use types::{ClusterRole, RoleChange, Timestamp, planted};
 use crate::record::{KEY, Record, Torn};
 use crate::site::{Error, Result, Site, retry};
 
-/// Of the hold on the last consistent state. Nothing is written while no replicator runs, so it costs no space.
+/// The lifetime of the hold (a service GC safe point) on a torn standby's last consistent state. A long time costs no
+/// space, because nothing is written while no replicator runs.
 const FALLBACK_TIME: Duration = Duration::from_secs(30 * 24 * 3600);
-/// Such a transaction fits one request, so as a rule it commits in one phase.
+/// The most keys and bytes in one transaction of a full sync. Such a transaction fits one request, so it usually
+/// commits in one phase.
 const BATCH_KEYS: usize = 512;
 const BATCH_BYTES: usize = 192 << 10;
+/// The most such transactions that run at a time.
 const BATCHES: usize = 8;
 
-/// A key, and its new value or none.
+/// A key with its new value, or with `None` for a delete.
 pub(crate) type Write = (Bytes, Option<Bytes>);
 
+/// The right to write to a standby. It lasts until somebody else takes a new epoch.
 pub(crate) struct Owner<'a> {
     pub(crate) site: &'a Site,
-    /// With all that the next report tells.
+    /// The role as the next report will send it.
     role: Mutex<ClusterRole>,
-    /// No writer of an earlier epoch commits above it.
+    /// No writer of an earlier epoch commits above this timestamp.
     pub(crate) fenced_at: Timestamp,
 }
 
@@ -35,6 +47,7 @@ fn options() -> TxnOptions {
     TxnOptions { isolation: Isolation::Snapshot, ..TxnOptions::default() }
 }
 
+/// Changes the role by compare-and-swap. Fails if somebody else has taken a new epoch.
 async fn swap(site: &Site, change: RoleChange) -> Result<ClusterRole> {
     let role = site.client.change_role(change).await?;
     if role.epoch == change.role.epoch {
@@ -44,15 +57,18 @@ async fn swap(site: &Site, change: RoleChange) -> Result<ClusterRole> {
 }
 
 impl<'a> Owner<'a> {
-    /// Takes a new epoch for a command, unless the cluster's role has changed since `seen`. That makes a primary a
-    /// standby. A replicator may have begun during the command's checks, and gives way.
+    /// Takes a new epoch for an operator's command. If the cluster is a primary, that makes it a standby.
+    ///
+    /// `seen` is the role that the command has checked. The claim fails if the cluster has changed between primary and
+    /// standby since then. A replicator that has only taken a new epoch meanwhile is displaced.
     pub(crate) async fn claim(site: &'a Site, seen: ClusterRole) -> Result<Self> {
         let present = site.role().await?;
         let is_same = seen.is_standby() && present.since == seen.since && !planted!("replicator-stops-command");
         Self::claim_with(site, if is_same { present } else { seen }, site.client.timestamp().await?).await
     }
 
-    /// Takes this epoch, unless the cluster has got another one since `seen`.
+    /// Takes the given epoch, and ends the transactions of earlier writers. Fails if the epoch has changed since
+    /// `seen`.
     pub(crate) async fn claim_with(site: &'a Site, seen: ClusterRole, epoch: Timestamp) -> Result<Self> {
         let since = if seen.is_standby() { seen.since } else { epoch };
         let role = ClusterRole { since, epoch, heard: epoch, ..seen };
@@ -64,46 +80,53 @@ impl<'a> Owner<'a> {
         *self.role.lock()
     }
 
+    /// Reads the newest replication record, and notes its state for the next report.
     pub(crate) async fn record(&self) -> Result<Option<Record>> {
         let record = Record::newest(self.site, self.role()).await?;
         record.iter().for_each(|record| self.note(record, self.fenced_at));
         Ok(record)
     }
 
-    /// Takes a record for the next report. It is committed by `at`.
+    /// Copies the checkpoint and the consistency of a record into the role, for the next report. `at` is a timestamp of
+    /// the standby at which the record is already committed.
     fn note(&self, record: &Record, at: Timestamp) {
         let mut role = self.role.lock();
         role.caught_up = record.caught_up().unwrap_or_default();
         role.consistent_from = if record.torn.is_some() { Timestamp::MAX } else { role.consistent_from.min(at) };
     }
 
-    /// Tells the coordinator the state of the standby, and that its owner lives (M15).
+    /// Sends the coordinator a heartbeat with the state of the standby (M15).
     pub(crate) async fn report(&self) -> Result<()> {
-        // Before the state is read: the coordinator keeps the report with the latest timestamp.
+        // Take the timestamp before reading the state. The coordinator keeps the report with the latest timestamp, so
+        // that report must not have an older state.
         let heard = self.site.client.timestamp().await?;
         let role = ClusterRole { heard, ..self.role() };
         swap(self.site, RoleChange { expected: role.epoch, role, above: None }).await.map(drop)
     }
 
-    /// Call it before a write that is no whole state of the primary, and commit the record with that write or earlier.
+    /// Marks `record` as torn, protects the last consistent state by a hold, and tells the coordinator.
+    ///
+    /// Call this before a write that leaves the standby inconsistent. The caller must commit the record with that
+    /// write, or earlier.
     pub(crate) async fn tear(&self, record: &mut Record) -> Result<()> {
         if record.torn.is_some() {
             return Ok(());
         }
         let mut whole_at = None;
         if record.checkpoint.is_some() {
-            // A computed commit timestamp may lie ahead of the oracle, but not when its answer has come (T11).
+            // A new timestamp shows our last commit. A one-phase commit may compute a timestamp that is ahead of the
+            // TSO, but the TSO has passed it when the commit returns (T11).
             let now = self.site.client.timestamp().await?;
             self.site.client.set_hold(&Hold::new(ClusterRole::FALLBACK_HOLD).lasting(FALLBACK_TIME), now).await?;
             whole_at = Some(now.get());
         }
         record.torn = Some(Torn { until: 0, whole_at });
         self.note(record, Timestamp::MAX);
-        // Before the write, so that no backup begins on a part (M10).
+        // Report before the write, so that no backup begins on inconsistent data (M10).
         self.report().await
     }
 
-    /// Call it when the record is consistent.
+    /// Removes the hold on the last consistent state. The committed record must not be torn.
     pub(crate) async fn drop_fallback(&self) -> Result<()> {
         assert!(self.role().is_consistent(), "M13: a torn standby keeps the hold on its last consistent state");
         Ok(self.site.client.remove_hold(ClusterRole::FALLBACK_HOLD).await?)
@@ -121,7 +144,7 @@ impl<'a> Owner<'a> {
         Ok(())
     }
 
-    /// Writes changes in small transactions. The committed record must be torn.
+    /// Writes changes in several small transactions, without the record. The committed record must be torn.
     pub(crate) async fn load(&self, mut writes: &[Write]) -> Result<()> {
         assert!(!self.role().is_consistent(), "M13: only a torn standby takes writes without a checkpoint");
         let mut batches = Vec::new();
@@ -141,6 +164,7 @@ impl<'a> Owner<'a> {
         in_parallel(BATCHES, batches.into_iter()).try_collect::<Vec<_>>().await.map(drop)
     }
 
+    /// Commits one transaction under this owner's epoch, and returns its commit timestamp.
     async fn write(&self, writes: &[Write], record: Option<&Record>) -> Result<Timestamp> {
         let client = &self.site.client.under_epoch(self.role().epoch);
         retry(|| async move {
@@ -157,23 +181,25 @@ impl<'a> Owner<'a> {
         .await
     }
 
-    /// Goes on under a new epoch, with a changed role.
+    /// Changes the role, and takes a new epoch for this owner. With `above`, the TSO also jumps above that timestamp,
+    /// and the cluster's history ends.
     async fn renew(&self, change: fn(ClusterRole) -> ClusterRole, above: Option<Timestamp>) -> Result<()> {
         let (old, epoch) = (self.role(), self.site.client.timestamp().await?);
         let mut role = ClusterRole { epoch, ..change(old) };
-        // Or the jump of the oracle would look like a silence, and a replicator would take over.
+        // Advance the heartbeat time with the TSO. Otherwise a replicator sees a missed heartbeat, and takes over.
         role.heard = above.map_or(role.heard, |above| above.max(epoch));
         swap(self.site, RoleChange { expected: old.epoch, role, above }).await?;
         *self.role.lock() = role;
         Ok(())
     }
 
-    /// Lets a replicator begin at once.
+    /// Gives up the ownership, so that a replicator can begin without waiting for a missed heartbeat.
     pub(crate) async fn release(self) -> Result<()> {
         self.renew(|role| ClusterRole { heard: Timestamp::ZERO, ..role }, None).await
     }
 
-    /// Moves the oracle above a timestamp of the old primary, and ends each cursor and revision of that cluster (M16).
+    /// Moves the TSO above a timestamp of the old primary, so that timestamps and fencing tokens keep rising. Also ends
+    /// the history, so that each watch cursor and etcd revision of the old primary is refused here (M16).
     pub(crate) async fn begin_history(&self, above: Timestamp) -> Result<()> {
         self.renew(|role| role, Some(above)).await?;
         let client = self.site.client.under_epoch(self.role().epoch);

@@ -1,4 +1,11 @@
-//! The commands that change the role: `fence`, `switchover` and `failover` (M16, M17).
+//! The commands that change a cluster's role: `fence`, `switchover` and `failover` (M16, M17).
+//!
+//! A switchover swaps the roles of two running clusters, and loses no write. A failover promotes the standby alone, and
+//! loses the writes after its *checkpoint*: the primary's timestamp up to which the standby has all changes.
+//!
+//! To *fence* a cluster is to give it a new *epoch* (a fencing token), after which only the owner of that epoch can
+//! write there. A *hold* is a named service GC safe point. A standby is *torn* while it may have only a part of a
+//! transaction.
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -14,29 +21,35 @@ use crate::record::{Clocks, KEY, Lineage, Record};
 use crate::run::Run;
 use crate::site::{Error, Result, Site, Standby, retry};
 
-/// A switchover fences the primary when the standby has caught up within this time. It tries that so often.
+/// A switchover fences the primary only after a round of catching up has taken at most this time. That keeps the pause
+/// of writes short.
 const NEAR: Duration = Duration::from_secs(2);
+/// The most rounds of catching up, before a switchover gives up.
 const APPROACHES: usize = 10;
+/// How often a round looks whether the checkpoint has reached its goal.
 const LOOK_PERIOD: Duration = Duration::from_millis(10);
-/// A failover does not know the primary's timestamps, which jump at each election.
+/// A failover adds this margin to its estimate of the primary's TSO. It cannot ask the primary, and a TSO jumps forward
+/// at each election of its leader.
 const MARGIN: Duration = Duration::from_secs(10);
 
 pub(crate) const ROLLS_BACK: &str =
     "a failover has begun to roll this standby back: repeat `raftyard ctl standby failover`";
 
 impl Standby<'_> {
-    /// Makes this cluster a standby without a primary. A standby stays as it is.
+    /// Stops all writes of clients, by making this cluster a standby that follows no primary. A cluster that is a
+    /// standby already keeps its role and its primary.
     ///
     /// # Errors
-    /// Writes may be refused already.
+    /// After an error, the cluster may already refuse writes.
     pub async fn fence(&self) -> Result<()> {
         Owner::claim(&self.own, self.own.role().await?).await?.release().await
     }
 
-    /// Swaps the roles of this standby and its primary, without a loss. False if this cluster is a primary already.
+    /// Swaps the roles of this standby and its primary, and loses no write. Returns false if this cluster is a primary
+    /// already.
     ///
     /// # Errors
-    /// Both clusters may be standbys, until the command is repeated.
+    /// After an error, both clusters may be standbys until the command is repeated.
     pub async fn switchover(&self) -> Result<bool> {
         let role = self.own.role().await?;
         if !role.is_standby() {
@@ -62,7 +75,7 @@ impl Standby<'_> {
         self.tell("step 3 of 4: making the old primary a standby of this cluster");
         run.owner.begin_history(primary.client.timestamp().await?).await?;
         let (checkpoint, theirs) = try_join(self.own.client.timestamp(), primary.client.timestamp()).await?;
-        // After the end of the history, which ends all holds.
+        // Set the hold for the new standby only now, because `begin_history` ends all holds of this cluster.
         self.own.client.set_hold(&self.hold_of(&primary), checkpoint).await?;
         let reversed = Record {
             since: old.role().since.get(),
@@ -73,18 +86,21 @@ impl Standby<'_> {
             checkpoint: Some(checkpoint.get()),
             ..Record::default()
         };
-        // Under the epoch of the fence, so this fails if the old primary may have taken a write since.
+        // This write uses the epoch that has fenced the old primary. So it fails if that cluster has changed its role
+        // since, and may have taken a client's write.
         old.commit(&[], &reversed).await?;
         old.release().await?;
 
         self.tell("step 4 of 4: making this cluster the primary");
         run.owner.promote().await?;
         self.open_for_clients().await?;
-        // Only now: a repeated command needs the history. The replicator there removes the hold too.
+        // Remove our hold at the old primary last, because a repeated switchover needs that history. A failure does no
+        // harm: the replicator of that cluster removes the hold too.
         drop(primary.client.remove_hold(&self.own.hold_name()).await);
         Ok(true)
     }
 
+    /// Fails if the primary's own replication record shows that it has become the standby of a third cluster.
     fn check_not_taken(&self, of_primary: Option<Record>) -> Result<()> {
         match of_primary.map(|record| record.primary.cluster).filter(|third| *third != self.own.id.0) {
             Some(third) => Err(Error::Refused(format!(
@@ -95,7 +111,7 @@ impl Standby<'_> {
         }
     }
 
-    /// Catches up, fences the primary, and applies its last changes. Gives the owner of the primary's epoch.
+    /// Catches up, fences the primary, and applies its last changes. Returns the owner of the primary's new epoch.
     async fn drain<'a>(&self, run: &Run<'_>, primary: &'a Site) -> Result<Owner<'a>> {
         let sets = run.open().await?;
         let watch = sets.watch.handle();
@@ -112,6 +128,8 @@ impl Standby<'_> {
         Ok(try_join(fence, run.follow(sets, &is_drained)).await?.0)
     }
 
+    /// Waits until the standby is close behind the primary. Each round takes a timestamp of the primary, and waits
+    /// until the checkpoint has reached it.
     async fn approach(&self, run: &Run<'_>, primary: &Site, watch: &WatchHandle) -> Result<()> {
         let host = self.own.client.host();
         for _ in 0..APPROACHES {
@@ -129,8 +147,8 @@ impl Standby<'_> {
         Err(Error::Refused(advice.to_owned()))
     }
 
-    /// Makes this standby a primary, without a call to the old one. Gives the checkpoint, if there is one; `None` if
-    /// the cluster is a primary already.
+    /// Makes this standby a primary, without any request to the old primary. Returns `None` if the cluster is a primary
+    /// already, and otherwise `Some` with the checkpoint, if there is one.
     ///
     /// # Errors
     /// `Refused` if the cluster may have a part of a transaction, unless `partial` allows that.
@@ -139,22 +157,25 @@ impl Standby<'_> {
         if !role.is_standby() {
             return self.open_for_clients().await.map(|()| None);
         }
-        // Before the claim, which would stop the replicator for a while.
+        // Check before taking the epoch, so that a refused failover does not interrupt the replicator.
         self.check_failover(partial).await?;
         let owner = Owner::claim(&self.own, role).await?;
         let record = owner.record().await?;
         let checkpoint = record.as_ref().and_then(|record| record.checkpoint).map(Timestamp);
         if let Some(whole_at) = self.fallback(owner.role(), record.as_ref(), partial).await? {
             self.tell("rolling back to the checkpoint");
-            // First: a replicator could not tell which keys the rollback has reached.
+            // Stop all replicators for good before the rollback writes. If it is interrupted, a replicator could not
+            // tell which keys were rolled back.
             let stopped = Some(ROLLS_BACK.to_owned());
             owner.commit(&[], &Record { stopped, ..Record::needed(record.clone())? }).await?;
             Box::pin(full_sync(&self.own.client, whole_at, &owner)).await?;
-            // The next step ends the hold, and a repeated command must not need it.
+            // Record that the data are consistent again. `begin_history` ends the hold on the snapshot at `whole_at`,
+            // so a repeated failover must not need that snapshot.
             let (stopped, torn) = (Some(ROLLS_BACK.to_owned()), None);
             owner.commit(&[], &Record { stopped, torn, ..Record::needed(record.clone())? }).await?;
         }
-        // The keys of a cluster that was only fenced are its own, and its standbys may go on.
+        // Copied data need a new history. A cluster that was only fenced has its own data, so it keeps its history, and
+        // its watches and standbys can go on.
         if record.is_some() || has_had_primary(role) {
             let now = self.own.client.timestamp().await?;
             owner.begin_history(record.map_or(now, |record| record.primary_time(now)).plus(MARGIN)).await?;
@@ -163,16 +184,17 @@ impl Standby<'_> {
         self.open_for_clients().await.map(|()| Some(checkpoint))
     }
 
-    /// Makes the check of [`failover`](Self::failover), and changes nothing.
+    /// Checks whether [`failover`](Self::failover) would be refused, and changes nothing.
     ///
     /// # Errors
-    /// The same.
+    /// `Refused` if the cluster may have a part of a transaction, unless `partial` allows that.
     pub async fn check_failover(&self, partial: bool) -> Result<()> {
         let role = self.own.role().await?;
         self.fallback(role, Record::newest(&self.own, role).await?.as_ref(), partial).await.map(drop)
     }
 
-    /// The timestamp to which a failover must roll back, if any.
+    /// Returns the standby's timestamp to which a failover must roll back, or `None` if it takes the data as they are.
+    /// Fails if no consistent state is available, unless `partial` is set.
     async fn fallback(&self, role: ClusterRole, record: Option<&Record>, partial: bool) -> Result<Option<Timestamp>> {
         let (own, points) = (Lineage::of(&self.own).await?, self.own.client.safe_points().await?);
         let flaw = match record {
@@ -192,7 +214,8 @@ impl Standby<'_> {
         )))
     }
 
-    /// The stores would learn of the role by themselves, but only within ten seconds.
+    /// Tells all region leaders of the new role, and deletes the replication record. The stores would learn the role by
+    /// themselves, but that takes up to ten seconds.
     async fn open_for_clients(&self) -> Result<()> {
         let client = &self.own.client;
         client.spread_epoch(self.own.role().await?.epoch).await?;
@@ -206,7 +229,8 @@ impl Standby<'_> {
     }
 }
 
-/// A recovery may lose the record, and leave the role.
+/// Returns whether the role shows that this standby has followed a primary. The replication record cannot tell: a
+/// recovery may lose the record, and keep the role.
 fn has_had_primary(role: ClusterRole) -> bool {
     role.caught_up != Timestamp::ZERO || !role.is_consistent()
 }

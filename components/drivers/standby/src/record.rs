@@ -1,4 +1,7 @@
-//! All that a replicator knows, as one key of the standby (M11). `docs/internals/format.md` has its fields.
+//! The replication record: the whole durable state of a replicator, stored as one key of the standby (M11).
+//!
+//! The record names the primary, and has the *checkpoint*: the primary's timestamp up to which the standby has all
+//! changes. `docs/internals/format.md` describes its JSON fields.
 
 use bytes::Bytes;
 use futures::future::try_join;
@@ -8,14 +11,17 @@ use types::{ClusterRole, KeyRange, Timestamp};
 
 use crate::site::{Error, Result, Site};
 
-/// The key of the record.
+/// The key under which a standby stores its replication record.
 pub const KEY: Bytes = Bytes::from_static(b"raftyard/standby");
 
-/// Which history of which cluster (K18).
+/// Identifies a cluster and its history. The value changes when the cluster is created anew, or is recovered after a
+/// loss of data. A checkpoint from before such a change is then useless (K18).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 pub(crate) struct Lineage {
     pub(crate) cluster: u64,
+    /// The timestamp of the cluster's creation.
     birth: u64,
+    /// A number that only a recovery after a lost quorum raises.
     recoveries: u64,
 }
 
@@ -26,74 +32,83 @@ impl Lineage {
     }
 }
 
-/// Says that the data may have a part of a transaction.
+/// Marks a standby as *torn*: a copy that needs several transactions is under way, so the data may have only a part of
+/// one of the primary's transactions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 pub(crate) struct Torn {
-    /// No written change is newer than this timestamp of the primary.
+    /// No change that was written so far is newer than this timestamp of the primary. The standby is consistent again
+    /// when it has applied all changes up to a resolved ts at or above this timestamp.
     pub(crate) until: u64,
-    /// A timestamp of the standby that still shows the checkpoint. A hold keeps it.
+    /// A timestamp of the standby whose snapshot still equals the checkpoint, so that a failover can roll back to it. A
+    /// hold (a service GC safe point) protects that snapshot. `None` if there has been no checkpoint.
     pub(crate) whole_at: Option<u64>,
 }
 
-/// The timestamps of both clusters at one moment.
+/// The timestamps of the primary and of the standby (`own`) at one moment. They convert times between the two TSOs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 pub(crate) struct Clocks {
     pub(crate) primary: u64,
     pub(crate) own: u64,
 }
 
-/// The value of [`KEY`].
+/// The replication record, which is the value of [`KEY`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 pub(crate) struct Record {
-    /// With another time than that of the cluster's role, the record is void.
+    /// When this cluster became a standby. If the cluster's role names another time, the record is left over from an
+    /// earlier period as a standby, and is ignored.
     pub(crate) since: u64,
+    /// Where the replicator reaches the primary.
     pub(crate) address: String,
     pub(crate) primary: Lineage,
     pub(crate) own: Lineage,
     pub(crate) clocks: Clocks,
-    /// The last state of the primary that the standby has had as a whole.
+    /// The primary's timestamp of the last consistent state that the standby has had. `None` before the first full sync
+    /// ends.
     pub(crate) checkpoint: Option<u64>,
     pub(crate) torn: Option<Torn>,
+    /// Whether `create` has ordered a comparison of all keys that has not ended yet.
     pub(crate) needs_full_sync: bool,
-    /// Why no replicator may go on.
+    /// The reason why replication has stopped until an operator acts, if it has.
     pub(crate) stopped: Option<String>,
 }
 
 impl Record {
-    /// `None` in a primary, and in a standby without a primary.
+    /// Reads the record in a snapshot. Returns `None` in a primary, and in a standby that follows no primary.
     pub(crate) async fn read(snapshot: &Snapshot, role: ClusterRole) -> Result<Option<Self>> {
         let record = snapshot.get(KEY).await?.as_deref().and_then(Self::decode);
         Ok(record.filter(|record| role.is_standby() && record.since == role.since.get()))
     }
 
+    /// Reads the record at a new timestamp.
     pub(crate) async fn newest(site: &Site, role: ClusterRole) -> Result<Option<Self>> {
         Self::read(&site.client.snapshot(site.client.timestamp().await?), role).await
     }
 
-    /// The same where a primary is needed.
+    /// Returns the record, or an error with advice if there is none. Commands that need a primary call this.
     pub(crate) fn needed(record: Option<Self>) -> Result<Self> {
         let advice = "this cluster follows no primary: for a primary, or after a stopped switchover, name the other \
                       cluster with --pd; to make this one a standby, run `raftyard ctl standby create ADDRESS`";
         record.ok_or_else(|| Error::Refused(advice.to_owned()))
     }
 
-    /// Any other bytes are no record: a client may have written them while the cluster was a primary.
+    /// Parses a record. Invalid bytes give `None` and no error: a client may have written the key while the cluster was
+    /// a primary.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         serde_json::from_slice(bytes).ok()
     }
 
-    /// As JSON.
+    /// Returns the record as JSON.
     pub(crate) fn encode(&self) -> Bytes {
         serde_json::to_vec(self).expect("a record is plain data").into()
     }
 
-    /// The time of the checkpoint, by the standby's clock.
+    /// Returns the time of the checkpoint, converted to the standby's clock.
     pub(crate) fn caught_up(&self) -> Option<Timestamp> {
         let Clocks { primary, own } = self.clocks;
         Some(Timestamp(own).minus(Timestamp(primary).since(Timestamp(self.checkpoint?))))
     }
 
-    /// About the primary's timestamp at one of the standby.
+    /// Estimates the primary's timestamp at the moment when the standby's TSO gives `own`.
     pub(crate) fn primary_time(&self, own: Timestamp) -> Timestamp {
         Timestamp(self.clocks.primary).plus(own.since(Timestamp(self.clocks.own)))
     }

@@ -1,4 +1,11 @@
-//! The replicator's work under one epoch: a full sync if one is ordered, and then the changes (M12 to M15).
+//! One run of the replicator: a full sync if `create` has ordered one, and then the stream of changes (M12 to M15).
+//!
+//! A run lasts as long as its *epoch*, the standby's fencing token. It writes the primary's changes in *sets*, one
+//! transaction for each. A *whole* set ends at a resolved ts, which becomes the new *checkpoint*. Any other set is a
+//! *part*, and leaves the standby *torn*: it may then have only a part of one of the primary's transactions. A *full
+//! sync* compares all keys, and writes the differences.
+//!
+//! A *hold* (a named service GC safe point) at the primary keeps the changes after the checkpoint.
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -16,24 +23,27 @@ use crate::record::{Clocks, Record};
 use crate::sets::{Set, Sets};
 use crate::site::{Error, Result, Site, Standby};
 
-/// How often both clusters hear of the checkpoint.
+/// How often the replicator reports its checkpoint to the standby's coordinator, and renews its hold at the primary.
 pub(crate) const REPORT_PERIOD: Duration = Duration::from_secs(1);
+/// How often the replicator copies the policy: the users, roles and quotas.
 const POLICY_PERIOD: Duration = Duration::from_secs(5);
-/// Changes that come within this time share a transaction.
+/// The least time between the starts of two writes. Changes that arrive within this time share a transaction.
 const WRITE_PERIOD: Duration = Duration::from_millis(50);
 
 pub(crate) struct Run<'a> {
     standby: &'a Standby<'a>,
     pub(crate) owner: Owner<'a>,
     primary: &'a Site,
-    /// As it is committed.
+    /// The replication record, as it was last committed at the standby.
     record: Mutex<Record>,
-    /// The primary must keep its history from here on. It is zero until a full sync has its timestamp.
+    /// The timestamp of the hold: the primary must keep its history from here on. It is zero while a full sync is
+    /// ordered and has not chosen its snapshot yet.
     held: Mutex<Timestamp>,
 }
 
 impl<'a> Run<'a> {
-    /// `checked` is the record by which the caller has checked both clusters.
+    /// Begins a run. `checked` is the record against which the caller has checked both clusters, before it took the
+    /// epoch.
     pub(crate) async fn begin(
         standby: &'a Standby<'a>,
         owner: Owner<'a>,
@@ -41,11 +51,12 @@ impl<'a> Run<'a> {
         checked: &Record,
     ) -> Result<Self> {
         let record = Record::needed(owner.record().await?)?;
-        // The last owner of the epoch may have written until now.
+        // The previous owner of the epoch may have changed the record after the caller's check.
         if (record.primary, record.own, &record.stopped) != (checked.primary, checked.own, &None) {
             return Err(Error::Failed("another command has just changed this standby".to_owned()));
         }
-        // A killed command may have left these two.
+        // An interrupted command may have left two needless holds at the standby: the one that a switchover sets for
+        // the other cluster, and the one on the last consistent state.
         standby.own.client.remove_hold(&primary.hold_name()).await?;
         if record.torn.is_none() {
             owner.drop_fallback().await?;
@@ -58,28 +69,29 @@ impl<'a> Run<'a> {
         self.record.lock().clone()
     }
 
-    /// Whether the standby equals the primary at this timestamp, or at a later one.
+    /// Returns whether the standby equals the primary at this timestamp, or at a later one.
     pub(crate) fn has_reached(&self, at: Timestamp) -> bool {
         let record = self.record.lock();
         record.torn.is_none() && record.checkpoint >= Some(at.get())
     }
 
-    /// Does some work, and meanwhile reports, moves the hold and copies the policy. These three do not wait for each
-    /// other, because the primary may be out of reach.
+    /// Runs `work` together with three background loops, which send heartbeats, renew the hold, and copy the policy.
+    /// The loops are independent, so that heartbeats go on while the primary is unreachable.
     pub(crate) async fn beside<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
         let upkeep = try_join(self.keep_reporting(), try_join(self.keep_history(), self.keep_policy()));
         let outcome = match select(pin!(work), pin!(upkeep)).await {
             Either::Left((outcome, _)) => outcome,
             Either::Right((Err(error), _)) => Err(error),
         };
-        // For the status. And a setting may be right again at the next start, and the deleted keys would stay.
+        // Persist the failure, so that `status` shows it and a restart does not resume. For example, a corrected
+        // setting at the primary does not bring back the range deletes that the watch has missed.
         if let Err(Error::Broken(cause)) = &outcome {
             self.owner.commit(&[], &Record { stopped: Some(cause.clone()), ..self.stored().await? }).await?;
         }
         outcome
     }
 
-    /// The record after a dropped write, which may still commit.
+    /// Reads the stored record. A cancelled write may still commit, so this first ends all running transactions.
     async fn stored(&self) -> Result<Record> {
         self.owner.site.client.enforce_epoch(self.owner.role().epoch).await?;
         Record::needed(self.owner.record().await?)
@@ -100,7 +112,8 @@ impl<'a> Run<'a> {
         let client = &self.primary.client;
         loop {
             let at = *self.held.lock();
-            // The question also keeps the estimate of the primary's time fresh.
+            // Take a timestamp even when there is no hold to renew. That keeps the client's estimate of the primary's
+            // time fresh, which the lag is computed from.
             let renewed = match client.timestamp().await {
                 Ok(_) if at == Timestamp::ZERO => Ok(()),
                 Ok(_) => client.set_hold(&self.standby.hold_of(self.owner.site), at).await,
@@ -113,7 +126,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// The keys matter more, so they go on without the policy.
+    /// Copies the policy periodically. A temporary failure is only reported, because the keys matter more.
     async fn keep_policy(&self) -> Result<Infallible> {
         loop {
             match self.standby.outside.copy_policy(self.primary).await {
@@ -124,11 +137,12 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Makes the full sync, if one is ordered. Gives the reader of the changes since the checkpoint.
+    /// Runs the full sync, if one is ordered. Returns the reader of the changes after the checkpoint.
     pub(crate) async fn open(&self) -> Result<Sets<'a>> {
         if self.record().needs_full_sync {
             let at = self.primary.client.timestamp().await?;
-            // Before the first read, and for the changes that come during the copy.
+            // Set the hold before the first read. It protects the snapshot, and the changes that commit during the
+            // copy.
             self.primary.client.set_hold(&self.standby.hold_of(self.owner.site), at).await?;
             *self.held.lock() = at;
             self.standby.tell("the full sync begins");
@@ -140,7 +154,7 @@ impl<'a> Run<'a> {
         Sets::open(self.standby, self.primary, after).await
     }
 
-    /// Applies sets until `is_enough` says yes. It reads the next set while it writes one.
+    /// Applies sets until `is_enough` returns true. The next set is read while the previous one is written.
     pub(crate) async fn follow(&self, mut sets: Sets<'_>, is_enough: &(dyn Fn() -> bool + Sync)) -> Result<()> {
         let mut set = sets.next(ready(())).await?;
         loop {
@@ -150,7 +164,8 @@ impl<'a> Run<'a> {
                 drop(written);
                 outcome
             });
-            // A write is never dropped for the reader's sake, so the record in memory stays the committed one.
+            // If the reader fails or finishes first, still wait for the write. A cancelled write might commit, and the
+            // record in memory would then differ from the stored one.
             set = match select(write, pin!(sets.next(is_written.map(drop)))).await {
                 Either::Left((outcome, _)) if outcome.is_err() || is_enough() => return outcome,
                 Either::Left((_, next)) => next.await?,
@@ -162,9 +177,12 @@ impl<'a> Run<'a> {
         }
     }
 
+    /// Writes a set together with the updated record, in one transaction.
     async fn apply(&self, Set { writes, at, is_whole }: Set, ends_full_sync: bool) -> Result<()> {
         let mut record = self.record();
         let was_torn = record.torn.is_some();
+        // After a restart, the first resolved ts may lie below changes that an earlier run has written as parts. The
+        // standby then stays torn.
         let is_above_parts = record.torn.is_none_or(|torn| at.get() >= torn.until || planted!("first-mark-is-whole"));
         if ends_full_sync || is_whole && is_above_parts {
             assert!(ends_full_sync || record.checkpoint <= Some(at.get()), "M13: only a full sync lowers a checkpoint");
@@ -176,7 +194,8 @@ impl<'a> Run<'a> {
         let own = self.owner.site.client.timestamp().await?.get();
         record.clocks = Clocks { primary: at.plus(self.primary.client.age_of(at)).get(), own };
         self.owner.commit(&writes, &record).await?;
-        // After the commit, or a kill would let the safe point pass changes that the standby lacks (K14).
+        // Move the hold only after the commit. Otherwise, after a crash, the primary's GC could remove changes that the
+        // standby lacks (K14).
         *self.held.lock() = Timestamp(record.checkpoint.unwrap_or(0));
         let is_mended = was_torn && record.torn.is_none();
         *self.record.lock() = record;

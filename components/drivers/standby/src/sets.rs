@@ -1,4 +1,11 @@
-//! Folds the primary's changes into *sets*: the last value of each key, up to a mark (M13, M14).
+//! Reads the primary's changes by a watch, and groups them into *sets* (M13, M14).
+//!
+//! A set has the last value of each changed key, and becomes one transaction at the standby. A *whole* set ends at a
+//! resolved ts (`mark` in the code), so it has only complete transactions of the primary. If too many bytes arrive
+//! without a resolved ts, the set ends early, and is called a *part*.
+//!
+//! A key is attached to a lease by an *ownership record* `o/key` and an *entry* `k/id/key`. These records lie below a
+//! key prefix, called a *space*. They may be stale, so a set checks them before they are copied; see `form.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -16,44 +23,49 @@ use crate::owner::Write;
 use crate::record::{KEY, Record};
 use crate::site::{Error, Result, Site, Standby, retry};
 
-/// About the memory of a change, beside its key and its value.
+/// The estimated memory of a change, without its key and its value.
 const CHANGE_BYTES: usize = 256;
 
 pub(crate) const DESTROYS: &str = "range deletes at the primary leave no trace, so the standby would keep their keys: \
     set txn.range-deletes = \"versions\" at all its stores, and run `raftyard ctl standby create ADDRESS --replace`";
 
+/// The changes for one transaction at the standby.
 pub(crate) struct Set {
     pub(crate) writes: Vec<Write>,
     /// No write is newer than this timestamp of the primary.
     pub(crate) at: Timestamp,
-    /// Whether that is a mark. Otherwise the set is a part.
+    /// Whether `at` is a resolved ts, so that no change up to `at` is missing. Otherwise the set is a part.
     pub(crate) is_whole: bool,
 }
 
-/// The reader of the primary.
+/// Reads the primary's changes, one set after the other.
 pub(crate) struct Sets<'a> {
     standby: &'a Standby<'a>,
     primary: &'a Site,
     form: Form,
     pub(crate) watch: ByteWatch,
+    /// The highest resolved ts so far, or the start of the watch.
     last_mark: Timestamp,
-    /// By the prefix of their space, ranges with all records `o/key`. Most keys then need no look for such a record.
+    /// For the prefix of each space, a range that encloses all its ownership records. A changed key whose record would
+    /// lie outside that range has no lease, which saves a read for most keys.
     ownerships: BTreeMap<Bytes, KeyRange>,
 }
 
-/// The last value of each key.
+/// A set that is being collected: the last value of each key, or `None` for a delete.
 #[derive(Default)]
 struct Folded {
     values: BTreeMap<Bytes, Option<Bytes>>,
-    /// Also counts the values that were replaced, because they may share a buffer with the others.
+    /// The memory of the changes. Replaced values count too, because they may share a buffer with the remaining ones.
     bytes: usize,
-    /// `None` while a transaction or a window is open.
+    /// The resolved ts at which the changes end. `None` before the first one, and while the watch is in the middle of a
+    /// large transaction, or of a catch-up that delivers in key order.
     mark: Option<Timestamp>,
 }
 
 impl<'a> Sets<'a> {
     pub(crate) async fn open(standby: &'a Standby<'a>, primary: &'a Site, after: Timestamp) -> Result<Self> {
-        // With plans, a watch may never catch up (W15).
+        // Let a catch-up deliver in key order, which needs only one scan. Commit order needs repeated scans of all
+        // keys, so under load the watch might never catch up (W15).
         let options = WatchOptions::default().order(Order::Cheapest).limits(standby.options.watch.clone());
         let watch = primary.client.watch(primary.id, KeyRange::all(), Start::After(after), options).await?;
         let (form, snapshot) = (Form::new(&primary.client), primary.client.snapshot(after));
@@ -61,7 +73,8 @@ impl<'a> Sets<'a> {
         Ok(Self { standby, primary, form, watch, last_mark: after, ownerships })
     }
 
-    /// Collects changes until the writer is free, or the set is full.
+    /// Collects the next set. The set ends at a resolved ts, once the previous set is written (`writer_is_free`) or
+    /// this one has `set_bytes`. Without a resolved ts it ends at `part_bytes`.
     pub(crate) async fn next(&mut self, writer_is_free: impl Future<Output = ()>) -> Result<Set> {
         let options = &self.standby.options;
         let mut is_free = pin!(writer_is_free.fuse());
@@ -90,7 +103,7 @@ impl<'a> Sets<'a> {
             return Err(Error::Broken(DESTROYS.to_owned()));
         }
         batch.stall.iter().for_each(|stall| self.standby.tell(&format!("at the primary, {stall}")));
-        // A batch of a watch that waits repeats the last mark.
+        // A stalled watch sends empty batches that repeat the last resolved ts. These are no progress.
         let mark = batch.resolved.filter(|mark| *mark > self.last_mark);
         if mark.is_some() || !batch.changes.is_empty() {
             folded.mark = mark;
@@ -109,8 +122,11 @@ impl<'a> Sets<'a> {
         Ok(())
     }
 
-    /// Each replicator writes its record before any data. So no part of its work passes on to this standby (M12). A
-    /// switchover names this cluster there, and a restored backup of a standby names the primary itself.
+    /// Fails if a replication record among the primary's changes shows that the primary now follows a third cluster.
+    ///
+    /// A replicator writes its record before any data, so this stops us before we copy any of that replicator's writes
+    /// (M12). Two records are harmless: a switchover writes one that names this cluster, and a restored backup of a
+    /// standby has one that names the primary itself.
     fn check_role(&self, record: Option<Record>) -> Result<()> {
         match record.map(|record| record.primary.cluster) {
             Some(third) if third != self.standby.own.id.0 && third != self.primary.id.0 => {
@@ -120,7 +136,8 @@ impl<'a> Sets<'a> {
         }
     }
 
-    /// Judges each record `o/key` that has changed, or whose key has.
+    /// Checks each ownership record that has changed, or whose key has changed, against the primary at `at`. Adds the
+    /// records of a valid lease attachment to `values`, and a delete for a stale ownership record.
     async fn judge_ownerships(&mut self, values: &mut BTreeMap<Bytes, Option<Bytes>>, at: Timestamp) -> Result<()> {
         let mut names = BTreeSet::new();
         for name in values.iter().filter_map(|(name, value)| value.as_ref().and(Some(name))) {
@@ -140,7 +157,8 @@ impl<'a> Sets<'a> {
         let found = retry(|| snapshot.batch_get(names.clone())).await?;
         let pairs = Vec::from_iter(names.into_iter().zip(found).filter_map(|(name, value)| Some((name, value?))));
         for (name, tie) in retry(|| self.form.ties(&snapshot, &pairs)).await? {
-            // At an old primary, the entry may still name the writer of an earlier put.
+            // Overwrite the entry with an empty value. If this standby was the primary before, its entry may still name
+            // the start timestamp of an earlier put, and the key would then seem to have lost its lease.
             values.extend(tie.iter().map(|tie| (tie.entry.clone(), Some(Bytes::new()))));
             values.insert(name, tie.map(|tie| tie.ownership));
         }

@@ -1,4 +1,7 @@
-//! The two clusters, and what a command needs beside them.
+//! The types that all standby commands share: the two clusters, the errors and the options.
+//!
+//! A *site* is one cluster, either the primary or the standby. The *checkpoint* is the primary's timestamp up to which
+//! the standby has all changes. A *hold* is a named service GC safe point.
 
 use std::time::Duration;
 
@@ -8,16 +11,16 @@ use txn::Client;
 use txn::watch::{Hold, Limits, Start, WatchError, WatchOptions};
 use types::{ClusterId, ClusterRole, ErrorKind, Instant, KeyRange, RequestError};
 
-/// The tries of one read or write. Each try has the whole timeout of its client.
+/// The most tries of one read or write. Each try has the whole timeout of its client.
 const TRIES: usize = 5;
 
 /// Why a command has stopped.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// Only a person can help. The text has the way out.
+    /// The command cannot succeed until an operator acts. The text says what to do.
     #[error("{0}")]
     Refused(String),
-    /// The same, and the standby cannot follow its primary from its checkpoint.
+    /// The standby can no longer follow its primary from its checkpoint. The text says what the operator can do.
     #[error("{0}")]
     Broken(String),
     /// Another try may succeed.
@@ -56,7 +59,8 @@ impl From<WatchError> for Error {
     }
 }
 
-/// Repeats a read, or a write whose late copy conflicts with its repetition.
+/// Repeats a request after a retryable error or an unknown outcome. A write may use this only if a delayed earlier try
+/// conflicts with the later one, so that the earlier try cannot take effect afterwards.
 pub(crate) async fn retry<T, F>(request: impl Fn() -> F) -> Result<T>
 where
     F: Future<Output = Result<T, txn::Error>>,
@@ -70,10 +74,10 @@ where
     Ok(Box::pin(request()).await?)
 }
 
-/// One cluster.
+/// One of the two clusters: the primary or the standby.
 #[derive(Clone)]
 pub struct Site {
-    /// A client of root, which knows the cluster's prefix of leases.
+    /// A client with the rights of root. It must know the key prefix of the cluster's leases.
     pub client: Client,
     /// The cluster's id.
     pub id: ClusterId,
@@ -86,40 +90,43 @@ impl Site {
         Ok(self.client.safe_points().await?.role)
     }
 
-    /// Whether a store's range deletes leave no trace. Its first answer to a watch tells that.
+    /// Returns whether a store of this cluster executes range deletes in a way that no watch sees. The first batch of a
+    /// watch reports that.
     pub(crate) async fn misses_range_deletes(&self) -> Result<bool> {
         let mut watch = self.client.watch(self.id, KeyRange::all(), Start::Now, WatchOptions::default()).await?;
         Ok(watch.next().await.expect("a watch ends only after an error")?.misses_range_deletes)
     }
 
-    /// The name of the hold that keeps a primary's history for this cluster.
+    /// Returns the name of the hold by which a primary keeps its history for this cluster, as its standby.
     pub(crate) fn hold_name(&self) -> String {
         format!("{}{}", ClusterRole::STANDBY_HOLD, self.id.0)
     }
 }
 
-/// The work that needs more than transactions.
+/// The operations that need more than a transactional client. `raftyard ctl` and the simulator implement them.
 pub trait Outside: Sync {
-    /// Connects to the primary, and checks that this cluster knows all its features.
+    /// Connects to the primary, and checks that the standby supports all features of the primary's cluster version.
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Site>>;
 
-    /// Gives this cluster the users, roles and quotas of the primary (M14). Repeats the check of `connect`.
+    /// Copies the users, roles and quotas of the primary to the standby (M14). Also repeats the check of `connect`.
     fn copy_policy<'a>(&'a self, primary: &'a Site) -> BoxFuture<'a, Result<()>>;
 
-    /// Shows the operator a step, or a trouble.
+    /// Shows the operator a message about progress or about a problem.
     fn tell(&self, text: &str);
 }
 
-/// The choices of the commands.
+/// The settings of the standby commands.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// So long the primary keeps its history for a silent replicator.
+    /// How long the primary keeps its history after the replicator has last renewed its hold.
     pub hold: Duration,
-    /// Changes are collected up to the first mark behind so many bytes.
+    /// The target size of one transaction at the standby. Once the collected changes have this size, the replicator
+    /// stops collecting at the next resolved ts.
     pub set_bytes: usize,
-    /// So many bytes without a mark are written as a part (M13).
+    /// The most bytes of changes that are collected without a resolved ts. The replicator then writes what it has, and
+    /// the standby is inconsistent until the rest has arrived (M13).
     pub part_bytes: usize,
-    /// The bounds of the watch.
+    /// The memory limits of the watch that reads the primary.
     pub watch: Limits,
 }
 
@@ -129,22 +136,22 @@ impl Default for Options {
     }
 }
 
-/// The commands at one cluster. Each may be dropped at any moment, and repeated.
+/// The commands of `raftyard ctl standby` for one cluster. Each command may be cancelled at any moment, and repeated.
 pub struct Standby<'a> {
     pub(crate) own: Site,
     pub(crate) outside: &'a dyn Outside,
     pub(crate) options: Options,
-    /// The last text, and those of the last minute.
+    /// The messages that were shown within the last minute, and always the last one, each with its time.
     told: Mutex<Vec<(String, Instant)>>,
 }
 
 impl<'a> Standby<'a> {
-    /// For the cluster that is the standby, or is to become one.
+    /// Creates the commands for `own`, the cluster that is the standby or is to become one.
     pub fn new(own: Site, outside: &'a dyn Outside, options: Options) -> Self {
         Self { own, outside, options, told: Mutex::default() }
     }
 
-    /// A text that repeats is told once. Texts that take turns are told once a minute.
+    /// Shows the operator a message, unless it equals the last one, or was shown within the last minute.
     pub(crate) fn tell(&self, text: &str) {
         let (mut told, now) = (self.told.lock(), self.own.client.host().now());
         if told.last().is_some_and(|(last, _)| last == text) {
@@ -157,6 +164,7 @@ impl<'a> Standby<'a> {
         }
     }
 
+    /// Returns the hold that a primary keeps for the given standby.
     pub(crate) fn hold_of(&self, standby: &Site) -> Hold {
         Hold::new(standby.hold_name()).lasting(self.options.hold)
     }
