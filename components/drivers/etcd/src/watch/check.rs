@@ -1,4 +1,8 @@
-//! The reads of Compact's record that new watchers share (E19).
+//! Reads the compacted revision for new watchers (E19).
+//!
+//! A watcher with a start revision gets no events until it is known that this revision is not compacted. Thousands of
+//! watchers may resume at once, so they share these reads. No result is cached, because a Compact may have run at
+//! another gateway.
 
 use std::sync::Arc;
 
@@ -13,13 +17,13 @@ use crate::error::Error;
 use crate::records::{self, COMPACTED};
 use crate::turns::Turns;
 
-/// Gives the revision of the last Compact.
+/// A shared read. It completes with the revision of the last Compact.
 pub type Check = Shared<oneshot::Receiver<Result<i64, Error>>>;
 
-/// At most one read is on its way, and one more waits for it.
+/// Batches the reads: at most one is in flight, and one more waits behind it.
 pub struct Checks {
     context: Arc<Context>,
-    /// The read that has not left yet.
+    /// The read that has not been sent yet. New callers share it.
     next: Mutex<Option<Check>>,
     turns: Turns<()>,
 }
@@ -29,12 +33,12 @@ impl Checks {
         Arc::new(Self { context, next: Mutex::default(), turns: Turns::new() })
     }
 
-    /// A read that leaves after this call. So it shows each Compact that has returned.
+    /// Returns a read that is sent after this call. So the read sees each Compact that has returned before this call.
     pub fn join(self: &Arc<Self>) -> Check {
         let start = || {
             let (sender, check) = oneshot::channel();
             let checks = Arc::clone(self);
-            // A task: a stream that is not read must not hold up the others.
+            // The read runs in its own task. Otherwise a stream whose client does not read would block the others.
             self.context.host().spawn(async move { drop(sender.send(checks.read().await)) });
             check.shared()
         };
@@ -43,7 +47,7 @@ impl Checks {
 
     async fn read(&self) -> Result<i64, Error> {
         let _turn = self.turns.wait(()).await;
-        // Before the read leaves: it may miss a Compact that a later caller has seen.
+        // Close this read to new callers before it is sent. It could miss a Compact that returns before their call.
         if !planted!("compacted-cached") {
             *self.next.lock() = None;
         }

@@ -1,7 +1,11 @@
-//! The queue of the watchers that need a page.
+//! The queue of the watchers that need old events from the stores.
 //!
-//! The ranges take turns in a few lanes, and no lane waits for a client. The watchers of one range are served together,
-//! the oldest position first, so that the others find its page.
+//! The gateway buffers only recent events. A watcher that is further behind *fetches* its events, one *page* at a time.
+//! A few worker tasks, called *lanes*, read the pages. They serve the watched key ranges in round-robin order, and
+//! never wait for a client.
+//!
+//! One lane serves all waiting watchers of a range together. It begins with the one that is furthest behind, so that
+//! the others find that page in the cache.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -22,7 +26,7 @@ use crate::revision;
 /// The pause after a failure.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// A watcher's wait for a page, and then the page. The wait ends when this is dropped.
+/// A watcher's request for a page, and later the result. Dropping it cancels the request.
 pub struct Fetch {
     result: oneshot::Receiver<Fetched>,
     fetched: Option<Fetched>,
@@ -30,22 +34,26 @@ pub struct Fetch {
 
 struct Waiter {
     subject: Subject,
+    /// The watcher lacks the revisions above the start of this range, up to and including its end.
     missing: Range<i64>,
     sender: oneshot::Sender<Fetched>,
 }
 
+/// The start and the end of a key range.
 type Bounds = (Bytes, Bytes);
 
 #[derive(Default)]
 pub struct Queue {
-    /// A range has an entry while it waits for a lane, or has one.
+    /// The waiting watchers of each key range. A range has an entry while it waits for a lane, or a lane serves it.
     waiters: BTreeMap<Bounds, Vec<Waiter>>,
+    /// The ranges that wait for a lane, the next one first.
     order: VecDeque<Bounds>,
     busy_lanes: usize,
 }
 
 impl Fetch {
-    /// Asks for the first events above the start of `missing`. The end is a mark of a span.
+    /// Requests the first page of events above `missing.start`. `missing.end` must be a revision that the resolved ts
+    /// of the gateway's readers has reached.
     pub fn start(hub: &Arc<Hub>, subject: Subject, missing: Range<i64>) -> Self {
         let (sender, result) = oneshot::channel();
         let fetched = hub.pages.find(&subject, missing.start);
@@ -66,7 +74,7 @@ impl Fetch {
 }
 
 impl Queue {
-    /// Whether the caller must start a lane.
+    /// Queues a watcher. Returns whether the caller must start a new lane.
     fn push(&mut self, waiter: Waiter) -> bool {
         let bounds = (waiter.subject.keys.start.clone(), waiter.subject.keys.end.clone());
         let is_new = !self.waiters.contains_key(&bounds);
@@ -79,7 +87,8 @@ impl Queue {
         needs_lane
     }
 
-    /// Ends the turn of a lane's range, and begins that of the next one. `None` ends the lane.
+    /// Moves a lane on to the next range, and returns the watchers of that range. `turn` holds the range that the lane
+    /// serves; it is queued again if it has new watchers. After `None`, the lane must end.
     fn next(&mut self, turn: &mut Option<Bounds>) -> Option<Vec<Waiter>> {
         match turn.take() {
             Some(done) if self.waiters[&done].is_empty() => drop(self.waiters.remove(&done)),
@@ -90,7 +99,7 @@ impl Queue {
         self.waiters.get_mut(turn.as_ref()?).map(std::mem::take)
     }
 
-    /// Forgets the watchers that have left. They would pile up while the lanes wait for a region.
+    /// Removes the watchers that have ended. They would pile up while the lanes wait for an unavailable region.
     pub fn prune(&mut self) {
         self.waiters.values_mut().for_each(|waiters| waiters.retain(|waiter| !waiter.sender.is_canceled()));
         for bounds in std::mem::take(&mut self.order) {
@@ -116,6 +125,7 @@ async fn run_lane(hub: Arc<Hub>) {
     }
 }
 
+/// Reads one page. After a temporary failure it pauses, and returns no page, so that the watcher asks again.
 async fn fetch(hub: &Hub, subject: &Subject, missing: Range<i64>) -> Fetched {
     let goal = hub.reach(&subject.keys).map_or(missing.end, |(_, mark)| mark.max(missing.end));
     match hub.pages.get(subject, missing.start, goal).await {

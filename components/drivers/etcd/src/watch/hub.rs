@@ -1,4 +1,11 @@
-//! Where the streams of an etcd gateway meet the readers of its spans.
+//! The state that the watch streams of one etcd gateway share with the readers that supply their events.
+//!
+//! The gateway reads a few key ranges, called *spans*. Each span has a *reader*, which is a watch of `txn`, and a
+//! *ring*, which buffers the recent events. A ring is complete from its *floor* up to its *mark*: the reader's resolved
+//! ts, as a revision. A background task, the *keeper*, chooses the spans.
+//!
+//! Each stream registers its *watched range*, which encloses the keys of all its watchers. It has a *position*: the
+//! revision up to which it has taken events. A stream without work sleeps here until an event concerns it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,11 +27,15 @@ use super::spans::{Feed, NewSpan, Span, SpanId, Spans};
 use crate::context::Context;
 use crate::revision;
 
+/// The shared state of all watches of one gateway.
 pub struct Hub {
     pub context: Arc<Context>,
+    /// The cache of events that are older than the rings.
     pub pages: Pages,
+    /// The watchers that wait for such older events.
     pub queue: Mutex<Queue>,
     pub checks: Arc<Checks>,
+    /// Counts the watches of each user against `etcd.max-watchers`.
     pub watchers: Shares,
     state: Mutex<State>,
 }
@@ -36,30 +47,32 @@ struct State {
     last_stream: u64,
     spans: Spans,
     has_keeper: bool,
-    /// The keeper looks at the wishes when this is dropped.
+    /// The keeper's wake-up: when this sender is dropped, the keeper looks at the watched ranges again.
     bell: Option<oneshot::Sender<()>>,
-    /// The largest mark when a version has last come below a mark. A watcher that has begun by then may lack that
-    /// version.
+    /// The highest resolved revision of any ring when an event last arrived late, below a resolved ts. A watcher that
+    /// has begun at or before this revision may have missed that event.
     broken: i64,
-    /// No further stream will come.
+    /// Whether the gateway has stopped, so that no further stream will come.
     is_closed: bool,
 }
 
+/// What the hub knows of one stream.
 #[derive(Default)]
 struct Place {
-    /// One span must have all these keys, because the watchers of a stream share one position.
+    /// The stream's watched range. One span must cover all of it, because the watchers of a stream share one position.
     wish: Option<KeyRange>,
     /// The span that the stream has last read.
     span: Option<SpanId>,
-    /// Whether a reader has opened or ended since the stream has woken.
+    /// Whether a reader has opened or ended since the stream last woke. The stream must then choose its span again
+    /// before it sleeps.
     is_outdated: bool,
     sleeper: Option<Sleeper>,
 }
 
-/// A stream that has seen all of its span's ring.
+/// A sleeping stream, which has taken all events in the ring of its span.
 struct Sleeper {
     span: Option<SpanId>,
-    /// Only events in this range wake the stream. `None` if each new mark does.
+    /// Only events in this range wake the stream. With `None`, each rise of the resolved ts wakes it.
     keys: Option<KeyRange>,
     /// `None` once the stream is woken.
     waker: Option<Waker>,
@@ -69,27 +82,29 @@ struct Sleeper {
 
 /// What follows the position of a stream.
 pub enum Next {
+    /// The next events, from a ring.
     Events(Piece),
-    /// No ring has the events up to this revision.
+    /// No ring has the events between the position and this revision. The watchers must fetch them from the stores.
     Gap(i64),
 }
 
-/// A stream's place at the hub.
+/// A stream's registration at the hub. Dropping it removes the stream.
 pub struct Subscription {
     hub: Arc<Hub>,
     id: u64,
 }
 
-/// A watch counts once more for each so many bytes of its keys. So the bound of the watches bounds their memory too.
+/// A watch counts as one more watch for each KiB in its key and range end. So the limit on the number of watches also
+/// limits their memory.
 const KEY_BYTES_PER_WATCH: usize = 1024;
 
-/// A part of the watches that a front may have.
+/// One watch's share of the gateway's limit on watches. Dropping the permit frees the share.
 pub struct Permit {
     hub: Arc<Hub>,
     _share: Share,
 }
 
-/// For the streams, and for health.
+/// The methods that the streams and the health report call.
 impl Hub {
     pub fn new(context: Arc<Context>) -> Arc<Self> {
         let (queue, state) = Default::default();
@@ -98,7 +113,7 @@ impl Hub {
         Arc::new(Self { pages, checks: Checks::new(Arc::clone(&context)), context, queue, watchers, state })
     }
 
-    /// Starts the keeper, unless it runs.
+    /// Registers a stream, and starts the keeper unless it runs already.
     pub fn subscribe(self: &Arc<Self>) -> Subscription {
         let mut state = self.state.lock();
         state.last_stream += 1;
@@ -111,49 +126,53 @@ impl Hub {
         Subscription { hub: Arc::clone(self), id }
     }
 
-    /// Lets the readers end with the last stream.
+    /// Notes that the gateway has stopped. The keeper and the readers then end with the last stream.
     pub fn close(&self) {
         self.state.lock().is_closed = true;
     }
 
+    /// Counts a new watch against the limits of the gateway and of its user.
     pub fn permit(self: &Arc<Self>, user: Option<&Arc<str>>, key_bytes: usize) -> Result<Permit, Denial> {
         let share = self.watchers.take(user, 1 + key_bytes / KEY_BYTES_PER_WATCH)?;
         self.context.metrics.watchers.inc();
         Ok(Permit { hub: Arc::clone(self), _share: share })
     }
 
-    /// The start and the mark of the oldest reader of these keys; `None` until one is open.
+    /// Returns the start revision and the resolved revision of the oldest running reader that covers these keys.
+    /// Returns `None` until such a reader is open.
     pub fn reach(&self, keys: &KeyRange) -> Option<(i64, i64)> {
         let state = self.state.lock();
         let running = state.spans.feeds(keys).filter(|(_, span, _)| span.is_running());
         running.map(|(_, _, feed)| (feed.start, feed.ring.mark)).min()
     }
 
-    /// The watchers that have begun at or before this revision may lack an event (W8).
+    /// Returns the revision at or before which a watcher may have missed an event that arrived late (W8), or 0.
     pub fn broken(&self) -> i64 {
         self.state.lock().broken
     }
 
-    /// The first revisions above `after`, if a ring has them for these keys.
+    /// Returns the next revisions above `after`, if a ring that covers these keys has them.
     pub fn read(&self, keys: &KeyRange, after: i64) -> Option<Piece> {
         self.state.lock().spans.next(keys, after)?.1.ring.read(after).filter(|piece| piece.mark > after)
     }
 
-    /// Asks the readers of some keys to reach a revision that the oracle has given, and not to wait for news.
+    /// Asks the readers of these keys to advance their resolved ts to `revision` now, even if no key changes. The
+    /// revision must come from a timestamp that the TSO has given.
     pub fn want(&self, keys: &KeyRange, revision: i64) {
         let state = self.state.lock();
         let feeds = state.spans.all.values().filter(|span| span.keys.overlaps(keys)).flat_map(|span| &span.feed);
         feeds.for_each(|feed| feed.handle.want(revision::timestamp(revision)));
     }
 
-    /// How long the readers of these keys have waited for a region or the coordinator.
+    /// Returns how long all readers that cover these keys have waited for a region or the coordinator.
     pub fn silence(&self, keys: &KeyRange) -> Duration {
         let state = self.state.lock();
         let heard = state.spans.all.values().filter(|span| span.has(keys)).map(|span| span.heard).max();
         heard.map_or(Duration::ZERO, |heard| self.context.host().now().since(heard))
     }
 
-    /// How long the slowest span's mark has not risen, and why, as far as that is known. Zero without a span.
+    /// Returns how long the resolved ts of the slowest span has stood still, and the cause if it is known. The time is
+    /// zero without a span.
     pub fn delay(&self) -> (Duration, Option<String>) {
         let state = self.state.lock();
         let slowest = state.spans.all.values().filter(|span| span.is_current()).min_by_key(|span| span.risen);
@@ -164,12 +183,13 @@ impl Hub {
     }
 }
 
-/// For the keeper and the readers.
+/// The methods that the keeper and the readers call.
 impl Hub {
-    /// The keys of the spans that stay, and the wishes outside of them. A further such wish drops the bell.
+    /// Returns the ranges to keep reading, and the watched ranges that none of them covers. `bell` is dropped, which
+    /// wakes the caller, when another uncovered range is watched.
     ///
-    /// To shrink, the wishes take the place of their spans. A span without a wish lingers, for the next waiter of a
-    /// lock or a client that connects again.
+    /// With `shrinks`, all watched ranges count as uncovered, and replace the spans that enclose them. A span that
+    /// nobody watches stays for `SpanBounds::period`, for the next waiter of a lock, or for a client that reconnects.
     pub fn survey(&self, shrinks: bool, bell: oneshot::Sender<()>) -> (Vec<KeyRange>, Vec<KeyRange>) {
         let now = self.context.host().now();
         let state = &mut *self.state.lock();
@@ -186,8 +206,10 @@ impl Hub {
         (staying, open)
     }
 
-    /// See [`Spans::replace`]. `None` ends the keeper. The decision and the end are one step, so a new stream either
-    /// keeps this keeper or starts the next one.
+    /// Makes `ranges` the current spans, and returns those that need a reader; see [`Spans::replace`].
+    ///
+    /// Returns `None` if nothing is left to do, and the keeper must then end. This is decided and recorded under one
+    /// lock, so a new stream either keeps this keeper alive or starts the next one.
     pub fn replace(&self, ranges: Vec<KeyRange>) -> Option<Vec<NewSpan>> {
         let mut state = self.state.lock();
         if state.streams.is_empty() && (state.is_closed || ranges.is_empty()) {
@@ -203,12 +225,14 @@ impl Hub {
         Some(new)
     }
 
+    /// Notes that a span's reader has opened, and will deliver the events above `start`.
     pub fn open(&self, id: SpanId, start: i64, handle: WatchHandle) {
         let mut state = self.state.lock();
         state.spans.open(id, start, handle);
         state.wake_all();
     }
 
+    /// Notes that a span's reader has failed. After an event that arrived late, the streams cancel all their watchers.
     pub fn fail(&self, id: SpanId, failure: WatchError) {
         let State { spans, broken, .. } = &mut *self.state.lock();
         if matches!(failure, WatchError::LateVersion { .. }) {
@@ -217,12 +241,13 @@ impl Hub {
         spans.all.entry(id).and_modify(|span| span.failure = Some(failure));
     }
 
-    /// Takes a batch of a span's reader.
+    /// Appends a reader's batch to the ring of its span, and wakes the streams that it concerns. `is_heard` is false
+    /// while the reader waits for a region or the coordinator.
     pub fn publish(&self, id: SpanId, piece: Piece, is_heard: bool) -> Result<(), WatchError> {
         let commits = piece.commits.clone();
         let mut keys: Vec<&[u8]> = commits.iter().flat_map(|commit| &commit.events).map(ring::key).collect();
         keys.sort_unstable();
-        // A revision that is too large has lost its keys, and may concern each stream.
+        // The events of an oversized revision were dropped. Its keys are unknown, so it may concern any stream.
         let concerns_all = commits.iter().any(|commit| commit.events.is_empty());
         let has_key = |range: &KeyRange| {
             keys.get(keys.partition_point(|key| *key < &range.start[..])).is_some_and(|key| range.is_below_end(key))
@@ -249,7 +274,8 @@ impl Hub {
                 if concerns_all || sleeper.keys.as_ref().is_none_or(has_key) {
                     woken.extend(sleeper.waker.take());
                 } else {
-                    // The span before this one may have taken the stream further.
+                    // No event concerns this stream, so it advances in its sleep. It may already be ahead of this ring,
+                    // if it has read from another span before.
                     sleeper.position = sleeper.position.max(mark);
                 }
             }
@@ -259,6 +285,7 @@ impl Hub {
         Ok(())
     }
 
+    /// Ends the readers of replaced spans that are no longer needed, and updates the metric of the rings' memory.
     fn settle(&self, state: &mut State) {
         let has_ended = state.spans.settle(self.context.host().now(), self.context.config.spans.period);
         if has_ended {
@@ -269,7 +296,7 @@ impl Hub {
 }
 
 impl State {
-    /// Each stream must choose its span again.
+    /// Wakes all streams, so that each one chooses its span again.
     fn wake_all(&mut self) {
         for place in self.streams.values_mut() {
             place.is_outdated = true;
@@ -288,7 +315,7 @@ impl Subscription {
         work(streams.get_mut(&self.id).expect("a subscription has its place"), spans)
     }
 
-    /// Asks for a span with these keys, in the place of the stream's last wish.
+    /// Sets the stream's watched range, and wakes the keeper if no current span covers it.
     pub fn wish(&self, keys: Option<KeyRange>) {
         let state = &mut *self.hub.state.lock();
         let is_served = keys.as_ref().is_none_or(|keys| state.spans.serve(keys, self.hub.context.host().now()));
@@ -298,7 +325,7 @@ impl Subscription {
         state.streams.entry(self.id).and_modify(|place| place.wish = keys);
     }
 
-    /// `None` if the stream must wait.
+    /// Returns what follows `position` for these keys, or `None` if the stream must wait.
     pub fn next(&self, keys: &KeyRange, position: i64) -> Option<Next> {
         self.with_place(|place, spans| {
             let Some((id, feed)) = spans.next(keys, position) else { return gap(spans, keys, position).map(Next::Gap) };
@@ -311,7 +338,8 @@ impl Subscription {
         })
     }
 
-    /// Has the stream woken by the next event in `keys`, or by their next mark. False if the hub has news already.
+    /// Puts the stream to sleep until the next event in `keys`. With `waits_for_mark`, the next rise of the resolved ts
+    /// wakes it too. Returns false, and does nothing, if the hub already has work for the stream.
     pub fn sleep(&self, keys: Option<&KeyRange>, position: i64, waits_for_mark: bool, waker: &Waker) -> bool {
         self.with_place(|place, spans| {
             let next = keys.and_then(|keys| spans.next(keys, position));
@@ -328,7 +356,8 @@ impl Subscription {
         })
     }
 
-    /// Ends a sleep. Gives the revision up to which no event has concerned the stream.
+    /// Ends the stream's sleep. Returns the revision up to which no event has concerned it, or `None` if it did not
+    /// sleep.
     pub fn wake(&self) -> Option<i64> {
         self.with_place(|place, _| {
             place.is_outdated = false;
@@ -337,7 +366,7 @@ impl Subscription {
     }
 }
 
-/// The first revision above a position from which a ring has the keys.
+/// Returns the lowest floor above `position` among the rings that cover these keys. The stream can go on from there.
 fn gap(spans: &Spans, keys: &KeyRange, position: i64) -> Option<i64> {
     spans.feeds(keys).map(|(_, _, feed)| feed.ring.floor).filter(|floor| *floor > position).min()
 }

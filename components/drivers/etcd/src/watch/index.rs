@@ -1,13 +1,15 @@
-//! Finds the watchers of a key.
+//! An index that finds the watchers of a key among all watchers of a stream.
 //!
-//! Nearly all watches are of one key or of a prefix. So a range stands under the longest prefix that encloses it.
+//! Nearly all watches are for one key or for a prefix. So the index files each range under the longest prefix that
+//! encloses it, and a lookup tries each prefix length that is in use.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use types::KeyRange;
 
-/// Watchers' ids by a key, under the length of the prefix. Single keys stand under `None`.
+/// Maps the length of a prefix, and then the prefix, to the ids of its watchers. The watchers of single keys are filed
+/// under the length `None`.
 #[derive(Default)]
 pub struct Index(BTreeMap<Option<usize>, BTreeMap<Bytes, BTreeSet<i64>>>);
 
@@ -28,13 +30,15 @@ impl Index {
         }
     }
 
-    /// All watchers of a key. Some other ones may come too, if their ranges are no prefixes.
+    /// Returns all watchers of a key. The result may also have watchers whose range is no prefix and lacks the key, so
+    /// the caller must check each one.
     pub fn candidates(&self, key: &[u8]) -> impl Iterator<Item = i64> {
         let lengths = self.0.range(..=Some(key.len()));
         lengths.filter_map(|(length, names)| names.get(&key[..length.unwrap_or(key.len())])).flatten().copied()
     }
 }
 
+/// Returns where a range is filed: the length of its prefix (`None` for a single key), and the prefix or key.
 fn place(KeyRange { start, end }: &KeyRange) -> (Option<usize>, Bytes) {
     let common = start.iter().zip(end).take_while(|(one, other)| one == other).count();
     let length = match (&start[common..], &end[common..]) {

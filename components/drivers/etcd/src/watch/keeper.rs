@@ -1,4 +1,8 @@
-//! The tasks of a hub: one chooses the spans (E18), and one reads each span. They run while the front has watches.
+//! The background tasks of an etcd gateway's watches. They run only while the gateway has watches.
+//!
+//! A *span* is a key range that the gateway reads for all its watch streams. One task, the *keeper*, chooses the spans
+//! so that they cover the *watched range* of each stream (E18). For each span, a *reader* task runs a watch of
+//! `txn`, and appends the events to the span's buffer, its *ring*.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,11 +21,12 @@ use crate::{records, revision};
 
 /// The pause after a reader has failed.
 const PAUSE: Duration = Duration::from_millis(250);
-/// How often old pages and spans go, and the fetches of watchers that have left.
+/// How often the keeper drops old cached pages, unused spans, and the fetches of watchers that have ended.
 const UPKEEP_PERIOD: Duration = Duration::from_secs(1);
-/// The search for the borders of regions takes at most so long. Borders only save work.
+/// The most time for looking up the borders of regions. The borders only save work, so the keeper can do without them.
 const WIDEN_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Runs the keeper. Each round computes the spans from the watched ranges, and starts a reader for each new span.
 pub async fn keep(hub: Arc<Hub>) {
     let Context { config, metrics, .. } = &*hub.context;
     let SpanBounds { most, period } = config.spans;
@@ -44,14 +49,16 @@ pub async fn keep(hub: Arc<Hub>) {
         hub.pages.expire();
         hub.queue.lock().prune();
         metrics.watch_delay.set(hub.delay().0.as_secs() as i64);
-        // A wish that has come meanwhile may have counted on a span that is replaced now.
+        // After a change, run the next round at once. A range that was watched during this round has sent no wake-up if
+        // a span covered it then, and that span may be replaced now.
         if !is_changed {
             host.before(now + UPKEEP_PERIOD.min(period), rung).await;
         }
     }
 }
 
-/// Moves the bounds out to the borders of regions. The next watch there, as of a lock's next waiter, then finds a ring.
+/// Widens each watched range to the borders of its regions. A later watch of nearby keys, such as that of a lock's next
+/// waiter, then finds a span that is already being read.
 async fn widen(context: &Context, mut wishes: Vec<KeyRange>) -> Vec<KeyRange> {
     let deadline = context.host().now() + WIDEN_TIMEOUT;
     wishes.sort_by(|one, other| one.start.cmp(&other.start));
@@ -66,8 +73,10 @@ async fn widen(context: &Context, mut wishes: Vec<KeyRange>) -> Vec<KeyRange> {
     widened
 }
 
+/// Runs the reader of a span, and restarts it after each failure.
 async fn read(hub: Arc<Hub>, id: SpanId, keys: KeyRange) {
-    // Each new reader begins at the present. The streams then are behind the ring, and fetch the events in between.
+    // Each new reader begins at the present. The streams are then behind the new ring, and fetch the events in between
+    // from the stores.
     while let Err(failure) = follow(&hub, id, &keys).await {
         hub.fail(id, failure);
         hub.context.host().sleep(PAUSE).await;
@@ -82,7 +91,8 @@ async fn follow(hub: &Hub, id: SpanId, keys: &KeyRange) -> Result<(), WatchError
     hub.open(id, revision::of(watch.start()), watch.handle());
     let mut assembly = Assembly::new(config.max_revision_bytes(), true);
     while let Some(batch) = watch.next().await.transpose()? {
-        // E6: a long lock is no lost leader. Another server would wait for it too.
+        // A wait for a lock does not count as a lost leader. The client gains nothing by moving to another server,
+        // which would wait for the same lock (E6).
         let is_heard = matches!(batch.stall, None | Some(Stall::Lock { .. }));
         hub.publish(id, assembly.take(batch), is_heard)?;
     }

@@ -1,9 +1,20 @@
-//! etcd's watches (E6, E7, E18, E19).
+//! etcd's Watch service, on top of the watches of `txn` (E6, E7, E18, E19).
 //!
-//! A front reads only the `spans` of keys that its clients watch. The `keeper` chooses the spans, and runs a reader for
-//! each. A span has its recent events in a `ring`, and each `stream` takes the events of its `watchers` from there,
-//! through the `hub`. A watcher that is behind the ring gets the older events in `pages`, by a `fetch`. A watcher with
-//! a start gets nothing before its `check`.
+//! etcd has all events in one process. Here they lie in many regions, and each `txn` watch must poll the stores of its
+//! range. One such watch for each client would overload the stores. One watch of all keys would let any lock in the
+//! cluster stall all clients. So a gateway (a *front*) reads only a few key ranges, called *spans*, and its clients
+//! share them.
+//!
+//! For example, 1,000 clients watch `/pods/`. The gateway runs one reader for a span that encloses this prefix, and
+//! keeps the recent events in a buffer, the span's *ring*. Each client's stream takes its events from there. A client
+//! that resumes at a revision below the ring first gets the older events from the stores, and then joins the others.
+//!
+//! The parts:
+//! - `stream` serves one gRPC stream, and `watchers` holds the watches of that stream. `index` finds them by key.
+//! - `hub` is the state that the streams share with the readers. It contains the `spans`, each with its `ring`.
+//! - `keeper` has the task that chooses the spans, and the readers.
+//! - `fetch` queues the watchers that are behind the ring, and `pages` reads and caches their older events.
+//! - `check` finds out whether the start revision of a new watcher is compacted.
 
 mod check;
 mod fetch;

@@ -1,6 +1,11 @@
-//! Pages of events that are older than the hub's rings, and the cache in which watchers share them.
+//! Reads old events from the stores, for watchers that are behind the gateway's buffers of recent events.
 //!
-//! A stream only borrows a page. So a client that stops reading keeps no memory.
+//! A *page* has all events of one key range between two revisions. It is stored as a `Ring`, whose `floor` and `mark`
+//! are these revisions. A *reader* is the watch of `txn` that delivers the events. A few worker tasks, called *lanes*,
+//! read pages at the same time.
+//!
+//! The pages lie in a cache, where watchers share them. A stream has only a weak reference to its page, so a client
+//! that stops reading pins no memory.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
@@ -15,36 +20,42 @@ use crate::context::Context;
 use crate::turns::Turns;
 use crate::{records, revision};
 
-/// The most pages that a front reads at a time. Each read has this part of the memory.
+/// The most pages that a gateway reads at a time. Each read gets an equal share of `Config::ring_bytes`.
 pub const LANES: usize = 8;
-/// A revision above this size and above the memory of a lane is *large*. Only one lane at a time reads such revisions.
+/// A revision is *large* if it exceeds both this size and the memory share of a lane. Only one lane at a time reads
+/// large revisions.
 const LARGE_BYTES: usize = 1 << 20;
-/// The cache has at most so many pages, each for so long.
+/// The most pages in the cache.
 const MAX_PAGES: usize = 1024;
+/// How long a page stays in the cache.
 const MAX_AGE: Duration = Duration::from_secs(30);
-/// So many new readers within that age are a *crowd*, as after a restart. One page of all keys may serve the rest.
+/// This number of new readers within `MAX_AGE` is a burst, as when all clients resume after a restart. The gateway then
+/// reads one page of all keys, which may serve the remaining watchers.
 const CROWD: usize = 16;
-/// That page needs a scan of all keys, which a large cluster gives up after this time.
+/// The most time for that page of all keys. It needs a scan of all keys, which takes too long in a large cluster.
 const CROWD_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The events that a watcher needs.
+/// Which events a watcher needs: its key range, and whether with previous values.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Subject {
     pub keys: KeyRange,
     pub has_previous: bool,
 }
 
+/// The result of a request for a page.
 pub enum Fetched {
-    /// The events from the watcher's position on. If they are gone, the watcher fetches again.
+    /// A page with the next events of the watcher. If the page has left the cache, the watcher asks again.
     Events(Weak<Ring>),
-    /// The watcher can go on only at this revision: the history begins there, or the revision before it is too large.
+    /// The watcher must be cancelled, and can resume only at this revision. Either the history begins there, or the
+    /// revision before it is too large to deliver.
     Compacted(i64),
 }
 
 struct Page {
     subject: Subject,
     ring: Arc<Ring>,
-    /// It stands at the page's end. A new reader would scan the range again.
+    /// The reader, stopped at the end of this page. The next page goes on with it, because a new reader would scan the
+    /// range again.
     reader: Option<Reader>,
     read_at: Instant,
 }
@@ -62,22 +73,26 @@ impl Page {
     }
 }
 
-/// The readers that were opened lately.
+/// Counts the readers that were opened recently, to detect a burst.
 #[derive(Default)]
 struct Crowd {
     readers: usize,
+    /// The lowest revision from which one of these readers has started.
     oldest: i64,
+    /// Whether the page of all keys was already tried for this burst.
     is_served: bool,
+    /// When the count begins anew.
     ends: Instant,
 }
 
 pub struct Pages {
     context: Arc<Context>,
-    /// The newest comes first.
+    /// The cached pages, the newest first.
     cache: Mutex<VecDeque<Page>>,
+    /// The queue of the lanes that have met a large revision.
     large: Turns<()>,
     crowd: Mutex<Crowd>,
-    /// The other lanes wait here while the page for a crowd is read.
+    /// The other lanes wait in this queue while one reads the page of all keys for a burst.
     entrance: Turns<()>,
 }
 
@@ -86,7 +101,7 @@ impl Pages {
         Self { context, cache: Mutex::default(), large: Turns::new(), crowd: Mutex::default(), entrance: Turns::new() }
     }
 
-    /// A page in the cache that has the next events.
+    /// Returns a cached page that has the next events above `after`, if there is one.
     pub fn find(&self, subject: &Subject, after: i64) -> Option<Fetched> {
         let fits = |page: &&Page| {
             (page.ring.floor..page.ring.mark).contains(&after)
@@ -96,7 +111,8 @@ impl Pages {
         self.cache.lock().iter().find(fits).map(|page| Fetched::Events(Arc::downgrade(&page.ring)))
     }
 
-    /// A page with the events above a revision: from the cache, or else from the stores.
+    /// Returns a page with the events above `after`: from the cache, or else from the stores. A new page ends when it
+    /// is full, or has reached the revision `goal`.
     pub async fn get(&self, subject: &Subject, after: i64, goal: i64) -> Result<Fetched, WatchError> {
         self.serve_crowd(goal).await;
         match self.find(subject, after) {
@@ -105,6 +121,7 @@ impl Pages {
         }
     }
 
+    /// Reads one page of all keys into the cache, once for each burst of new readers.
     async fn serve_crowd(&self, goal: i64) {
         let _turn = self.entrance.wait(()).await;
         let oldest = {
@@ -116,7 +133,7 @@ impl Pages {
         };
         let host = self.context.host();
         let all = Subject { keys: KeyRange::all(), has_previous: true };
-        // Without this page each watcher reads its own.
+        // A failure or a timeout does no harm: each watcher then reads a page of its own range.
         let _ = host.before(host.now() + CROWD_TIMEOUT, Box::pin(self.read(&all, oldest, goal))).await;
     }
 
@@ -130,7 +147,7 @@ impl Pages {
         crowd.oldest = crowd.oldest.min(after);
     }
 
-    /// Reads until a page is full, or has reached the goal.
+    /// Reads a page from the stores, until it is full or has reached `goal`, and puts it into the cache.
     async fn read(&self, subject: &Subject, after: i64, goal: i64) -> Result<Fetched, WatchError> {
         let max_revision_bytes = self.context.config.max_revision_bytes();
         let Reader { mut watch, mut assembly, .. } = self.reader(subject, after).await?;
@@ -157,7 +174,7 @@ impl Pages {
         Ok(fetched)
     }
 
-    /// The reader of the page before, or else a new one.
+    /// Takes the reader of the cached page that ends at `after`, or else opens a new reader.
     async fn reader(&self, subject: &Subject, after: i64) -> Result<Reader, WatchError> {
         let is_before = |page: &&mut Page| page.ring.mark == after && page.subject == *subject && page.reader.is_some();
         let waiting = self.cache.lock().iter_mut().find(is_before).and_then(|page| page.reader.take());
@@ -166,7 +183,8 @@ impl Pages {
         }
         let config = &self.context.config;
         let limits = Limits { catch_up_bytes: self.round_bytes(), batch_bytes: self.round_bytes() };
-        // It ends before the present, so a subscription at the stores would be in vain.
+        // This reader stops before it reaches the present. So it is `slow`: it does not subscribe to new changes at the
+        // stores.
         let options =
             WatchOptions { previous: true, slow: true, limits, plan_bytes: self.lane_bytes(), ..Default::default() };
         let start = Start::After(revision::timestamp(after));
@@ -180,12 +198,13 @@ impl Pages {
         self.context.config.ring_bytes.div_ceil(LANES)
     }
 
+    /// Returns the most bytes that a reader takes from the stores at a time.
     fn round_bytes(&self) -> usize {
         self.lane_bytes().div_ceil(2).min(Limits::default().batch_bytes)
     }
 
-    /// Keeps the newest pages that fit. The newest page above half of the cache stays beside them, or small pages
-    /// might never let a stream see it.
+    /// Adds a page to the cache, and keeps the newest pages that fit. One page that exceeds half of the cache may stay
+    /// in addition. Otherwise small pages could always evict it before its stream has read it.
     fn insert(&self, page: Page) {
         let max_bytes = self.context.config.ring_bytes;
         let mut cache = self.cache.lock();

@@ -1,4 +1,7 @@
-//! The events between two revisions, in memory.
+//! The *ring*: a buffer in memory with all events of a key range between two revisions.
+//!
+//! The events come from a *reader*, which is a watch of `txn`. A *mark* is the reader's resolved ts, as a revision: all
+//! events up to the mark have arrived. This file also converts the reader's batches into etcd's events.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,18 +13,18 @@ use txn::watch::{Batch, Change, WatchError};
 
 use crate::{records, revision};
 
-/// The most revisions that one read takes.
+/// The most revisions that one read of a ring returns.
 const READ_COMMITS: usize = 256;
 
-/// All events of one revision, each with its previous pair.
+/// All events of one revision, each with the previous value of its key.
 pub struct Commit {
     pub revision: i64,
-    /// Empty if the revision is too large for its [`Assembly`].
+    /// The events. The list is empty if the revision has exceeded the size limit of its [`Assembly`].
     pub events: Vec<Event>,
     pub bytes: usize,
 }
 
-/// Has exactly the revisions above `floor`, up to `mark`.
+/// A buffer with exactly the revisions above `floor`, up to and including `mark`.
 pub struct Ring {
     pub floor: i64,
     pub mark: i64,
@@ -29,7 +32,7 @@ pub struct Ring {
     commits: VecDeque<Arc<Commit>>,
 }
 
-/// Revisions in their order, and how far they reach without a gap.
+/// A run of revisions in ascending order. No revision is missing between its start and `mark`.
 #[derive(Default)]
 pub struct Piece {
     pub commits: Vec<Arc<Commit>>,
@@ -41,11 +44,13 @@ impl Ring {
         Self { floor, mark: floor, bytes: 0, commits: VecDeque::new() }
     }
 
-    /// Checks that the revisions of a piece rise, and lie above the mark (E6). Watchers may have passed any other one.
+    /// Checks that the revisions of a piece ascend, and lie above the ring's mark (E6). Any other revision has come too
+    /// late, because watchers may have passed it already.
     pub fn check(&self, piece: &Piece) -> Result<(), WatchError> {
         let mut last = self.mark;
         for commit in &piece.commits {
-            // A mark of the reader may divide a shared revision (E2).
+            // The last revision of a millisecond stands for many timestamps (E2). A resolved ts may lie among them, so
+            // more events of that revision may follow.
             let follows = commit.revision > last || commit.revision == last && revision::is_shared(last);
             if !follows {
                 let first = commit.events.first().map(key).unwrap_or_default();
@@ -59,10 +64,10 @@ impl Ring {
         Ok(())
     }
 
-    /// Takes nothing of a piece that fails the [check](Self::check).
+    /// Appends a piece, and advances the mark. If the piece fails the [check](Self::check), the ring stays unchanged.
     pub fn push(&mut self, piece: Piece) -> Result<(), WatchError> {
         self.check(&piece)?;
-        // The reader has checked that no change lies above the mark of its batch.
+        // The reader has already checked that no change lies above the resolved ts of its batch.
         assert!(piece.commits.last().is_none_or(|last| last.revision <= piece.mark), "E6: a piece ends at its mark");
         self.bytes += piece.commits.iter().map(|commit| commit.bytes).sum::<usize>();
         self.commits.extend(piece.commits);
@@ -81,7 +86,7 @@ impl Ring {
         }
     }
 
-    /// The first revisions above `after`; `None` if the ring does not reach back so far.
+    /// Returns the next revisions above `after`, or `None` if the ring does not reach back so far.
     pub fn read(&self, after: i64) -> Option<Piece> {
         if after < self.floor {
             return None;
@@ -93,10 +98,11 @@ impl Ring {
     }
 }
 
-/// Makes whole revisions of a reader's batches. A batch may end inside a revision.
+/// Assembles whole revisions from a reader's batches, which may end in the middle of a revision.
 pub struct Assembly {
     open: Option<Commit>,
-    /// A larger revision loses all its events, and keeps its size. So a ring drops it at once.
+    /// The size limit of a revision. A larger one loses all its events, but keeps its size in `bytes`. So a ring drops
+    /// it at once, and each watcher fetches its own part of that revision from the stores.
     max_bytes: usize,
     keeps_previous: bool,
 }
@@ -106,11 +112,12 @@ impl Assembly {
         Self { open: None, max_bytes, keeps_previous }
     }
 
-    /// The revision whose end has not come yet.
+    /// Returns the revision whose last event may not have arrived yet.
     pub fn open(&self) -> Option<&Commit> {
         self.open.as_ref()
     }
 
+    /// Consumes a batch, and returns the revisions that are now complete.
     pub fn take(&mut self, batch: Batch) -> Piece {
         let mut commits = Vec::new();
         for change in batch.changes {
@@ -137,8 +144,9 @@ impl Assembly {
     }
 }
 
-/// `None` for the delete of an absent key. The event gets its own bytes: a slice would keep a whole answer of a store
-/// in memory.
+/// Converts a change into an event. Returns `None` for the delete of an absent key, for which etcd has no event.
+///
+/// The key and the values are copied, because a slice would keep a store's whole response in memory.
 fn event(Change { key, value, commit, previous, .. }: Change) -> Option<Event> {
     let key = types::range::copied(key);
     let pair =
@@ -154,12 +162,12 @@ fn event(Change { key, value, commit, previous, .. }: Change) -> Option<Event> {
     Some(Event { r#type: kind.into(), kv: Some(kv), prev_kv })
 }
 
-/// The key of an event.
+/// Returns the key of an event.
 pub fn key(event: &Event) -> &[u8] {
     event.kv.as_ref().map_or(&[], |pair| &pair.key)
 }
 
-/// About the memory of an event.
+/// Estimates the memory of an event, in bytes.
 pub fn weight(event: &Event) -> usize {
     event.kv.iter().chain(&event.prev_kv).map(records::weight).sum()
 }
@@ -181,7 +189,7 @@ mod tests {
         }
         assert_eq!((ring.mark, ring.bytes), (10, 0));
         assert_eq!(ring.push(piece(&[11, 12], 20)), Ok(()));
-        // A batch inside a revision gives no mark.
+        // A batch that ends in the middle of a revision has no resolved ts, and gives an empty piece.
         assert_eq!(ring.push(Piece::default()), Ok(()));
     }
 

@@ -1,6 +1,11 @@
-//! The spans of a front: the ranges of keys that it reads for its watches (E18).
+//! The *spans* of an etcd gateway: the key ranges that it reads for its watches (E18).
 //!
-//! The keys of a span never change. Other spans *replace* it, and it goes on until it has reached their start.
+//! Each span has a *reader*, which is a watch of `txn`, and a *ring*, which buffers the recent events. A ring has all
+//! events above its *floor*, up to its *mark*: the reader's resolved ts, as a revision.
+//!
+//! The keys of a span never change. When the clients' watched ranges change, new spans *replace* the old one, and their
+//! readers begin at the present. The old reader goes on until its resolved ts has reached their start, so that the
+//! streams can switch without a gap. This is the *hand-over*.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,46 +16,48 @@ use types::{Instant, KeyRange, planted};
 
 use super::ring::Ring;
 
-/// A replaced span goes on at most so long. It may wait for a region that nobody watches any more.
+/// The most time for a hand-over. Without a limit, the old reader could wait for a region that nobody watches any more.
 const MAX_HAND_OVER: Duration = Duration::from_secs(3);
 /// The most replaced spans that keep their rings.
 const MAX_REPLACED: usize = 8;
 
-/// The younger span has the larger id.
+/// Identifies a span. A younger span has a larger id.
 pub type SpanId = u64;
 
 pub struct Span {
     pub keys: KeyRange,
     /// `None` until the reader is open.
     pub feed: Option<Feed>,
-    /// When the ring's mark has last risen.
+    /// When the resolved ts of the ring last rose.
     pub risen: Instant,
-    /// When the reader has last waited for no region, and not for the coordinator.
+    /// When the reader last delivered a batch without waiting for a region or the coordinator.
     pub heard: Instant,
+    /// The last error of the reader, until a new reader opens.
     pub failure: Option<WatchError>,
-    /// When a stream has last wished for keys of this span.
+    /// When this span last covered the watched range of a stream.
     used: Instant,
+    /// When the span was replaced; `None` while it is current.
     replaced: Option<Instant>,
     /// The reader ends when this is dropped.
     running: Option<oneshot::Sender<()>>,
 }
 
-/// What one reader has read.
+/// An open reader, and the events that it has delivered.
 pub struct Feed {
-    /// The reader has begun above this revision.
+    /// The reader delivers the events above this revision.
     pub start: i64,
     pub ring: Ring,
     pub handle: WatchHandle,
 }
 
-/// A span that needs a reader, until `ended` completes.
+/// A span for which the caller must run a reader, until `ended` completes.
 pub struct NewSpan {
     pub id: SpanId,
     pub keys: KeyRange,
     pub ended: oneshot::Receiver<()>,
 }
 
-/// The spans that are not replaced are *current*. They share no key.
+/// All spans of a gateway. Those that are not replaced are *current*, and no two current spans share a key.
 #[derive(Default)]
 pub struct Spans {
     pub all: BTreeMap<SpanId, Span>,
@@ -66,20 +73,22 @@ impl Span {
         self.running.is_some()
     }
 
+    /// Returns whether this span covers all these keys.
     pub fn has(&self, keys: &KeyRange) -> bool {
         self.keys.encloses(keys) || planted!("outsider-joins") && self.keys.overlaps(keys)
     }
 }
 
 impl Spans {
-    /// The open spans that have all these keys.
+    /// Returns the spans that cover all these keys, and whose reader has opened.
     pub fn feeds<'a>(&'a self, keys: &KeyRange) -> impl Iterator<Item = (SpanId, &'a Span, &'a Feed)> {
         self.all
             .iter()
             .filter_map(|(id, span)| if span.has(keys) { Some((*id, span, span.feed.as_ref()?)) } else { None })
     }
 
-    /// The youngest span that has the next events above a revision, or else the youngest one that will get them.
+    /// Chooses the span from which a stream takes the events above `after`. That is the youngest span that already has
+    /// them, or else the youngest one whose reader will deliver them.
     pub fn next(&self, keys: &KeyRange, after: i64) -> Option<(SpanId, &Feed)> {
         let reaching = self
             .feeds(keys)
@@ -87,7 +96,7 @@ impl Spans {
         reaching.max_by_key(|(id, _, feed)| (after < feed.ring.mark, *id)).map(|(id, _, feed)| (id, feed))
     }
 
-    /// Notes a wish at the current span that has its keys. False if there is none.
+    /// Marks the current span that covers a watched range as used. Returns false if there is no such span.
     pub fn serve(&mut self, wish: &KeyRange, now: Instant) -> bool {
         let span = self.all.values_mut().find(|span| span.is_current() && span.keys.encloses(wish));
         let Some(span) = span else { return false };
@@ -95,13 +104,14 @@ impl Spans {
         true
     }
 
-    /// The keys of the current spans that were used within a period.
+    /// Returns the ranges of the current spans that were used within the last `period`.
     pub fn used(&self, now: Instant, period: Duration) -> Vec<KeyRange> {
         let used = self.all.values().filter(|span| span.is_current() && now.since(span.used) < period);
         used.map(|span| span.keys.clone()).collect()
     }
 
-    /// Makes these ranges the current spans.
+    /// Makes these ranges the current spans, and returns the new ones. A span whose range is among them stays, and all
+    /// others are replaced. The ranges must be sorted, and share no key.
     pub fn replace(&mut self, mut ranges: Vec<KeyRange>, now: Instant) -> Vec<NewSpan> {
         assert!(ranges.windows(2).all(|pair| !pair[0].overlaps(&pair[1])), "E18: the current spans share no key");
         for span in self.all.values_mut().filter(|span| span.is_current()) {
@@ -130,7 +140,8 @@ impl Spans {
         NewSpan { id: self.last_id, keys, ended }
     }
 
-    /// Takes a span's new reader, and hurries the spans before it to its start.
+    /// Gives a span its new reader and an empty ring. Asks the readers of older, overlapping spans to reach `start`
+    /// soon, which completes their hand-over.
     pub fn open(&mut self, id: SpanId, start: i64, handle: WatchHandle) {
         let Some(keys) = self.all.get(&id).map(|span| span.keys.clone()) else { return };
         for (_, older) in self.all.range_mut(..id).filter(|(_, older)| older.keys.overlaps(&keys)) {
@@ -149,8 +160,8 @@ impl Spans {
         span.failure = None;
     }
 
-    /// Ends the readers that have handed over, and forgets the spans that were replaced a period ago. Returns whether a
-    /// reader has ended.
+    /// Ends the readers whose hand-over is complete or has timed out, and drops the spans that were replaced a `period`
+    /// ago. Returns whether a reader has ended.
     pub fn settle(&mut self, now: Instant, period: Duration) -> bool {
         let mut has_ended = false;
         let replaced = Vec::from_iter(self.all.iter().rev().filter_map(|(id, span)| Some((*id, span.replaced?))));
@@ -166,18 +177,20 @@ impl Spans {
         has_ended
     }
 
+    /// Returns whether a replaced span has reached the start of each current span that overlaps it.
     fn has_handed_over(&self, old: &Span) -> bool {
         let Some(Feed { ring, .. }) = &old.feed else { return true };
         let mut successors = self.all.values().filter(|span| span.is_current() && span.keys.overlaps(&old.keys));
         successors.all(|span| span.feed.as_ref().is_some_and(|feed| feed.start <= ring.mark))
     }
 
-    /// The memory of all rings.
+    /// Returns the bytes in all rings.
     pub fn bytes(&self) -> usize {
         self.all.values().filter_map(|span| span.feed.as_ref()).map(|feed| feed.ring.bytes).sum()
     }
 
-    /// Takes the excess from the largest ring. That is enough after one push: the excess is at most what was pushed.
+    /// Drops old events from the largest ring, so that all rings fit into `max_bytes`. One ring is enough if this is
+    /// called after each push: the excess is at most what was pushed, and the largest ring has at least that much.
     pub fn trim(&mut self, max_bytes: usize) {
         let excess = self.bytes().saturating_sub(max_bytes);
         let rings = self.all.values_mut().filter_map(|span| Some(&mut span.feed.as_mut()?.ring));
@@ -187,14 +200,14 @@ impl Spans {
     }
 }
 
-/// The least range that encloses both.
+/// Returns the smallest range that encloses both ranges.
 pub fn hull(one: Option<&KeyRange>, other: &KeyRange) -> KeyRange {
     let Some(one) = one else { return other.clone() };
     let last = if one.end.is_empty() || !other.is_below_end(&one.end) { one } else { other };
     KeyRange::new((&one.start).min(&other.start).clone(), last.end.clone())
 }
 
-/// At most so many ranges that share no key. Each given range lies within one of them.
+/// Merges ranges into at most `most` sorted ranges that share no key. Each given range lies within one of the results.
 pub fn cut(mut ranges: Vec<KeyRange>, most: usize) -> Vec<KeyRange> {
     ranges.sort_by(|one, other| one.start.cmp(&other.start));
     ranges.dedup_by(|next, last| {
@@ -204,7 +217,8 @@ pub fn cut(mut ranges: Vec<KeyRange>, most: usize) -> Vec<KeyRange> {
         }
         overlaps
     });
-    // The widest gaps stay. Keys with a long common prefix are near each other, and often of one application.
+    // Keep the gaps between the neighbours with the shortest common prefix, and close the others. Keys with a long
+    // common prefix are near each other, and often belong to one application.
     let common = |at: &usize| {
         ranges[at - 1].start.iter().zip(&ranges[*at].start).take_while(|(one, other)| one == other).count()
     };

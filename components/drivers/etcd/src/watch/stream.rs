@@ -1,4 +1,13 @@
-//! One call of Watch: its requests, and the order of its answers.
+//! One gRPC stream of etcd's Watch service: handles its requests, and produces its responses in the right order.
+//!
+//! The gateway (the *front*) reads a few key ranges, called *spans*, and buffers the recent events of each in a *ring*.
+//! The *hub* holds them for all streams. A *mark* is a resolved ts, as a revision.
+//!
+//! A stream has one *position*, the revision up to which it has taken events from a ring. Each of its watchers is in
+//! one of three states:
+//! - An *opening* watcher is new, and gets no events yet.
+//! - A *joined* watcher has all events up to the position, and takes the next ones together with the others.
+//! - A watcher that is *behind* catches up alone: from a ring, or by a *fetch* of older events from the stores.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -24,53 +33,59 @@ use super::watchers::{Memory, Watcher, Watchers};
 use crate::error::Error;
 use crate::{check, records, revision};
 
-/// The id in a refusal, and in the answer to a progress request.
+/// The watch id in the response to a refused create request, and in the response to a progress request.
 const NO_WATCH: i64 = -1;
-/// A stream that requires a leader ends when its span has waited so long for a region or the coordinator (E6).
+/// A stream that requires a leader ends when the reader of its span has waited this long for a region or the
+/// coordinator. The client then moves to another server (E6).
 const MAX_SILENCE: Duration = Duration::from_secs(5);
+/// The period of a stream's timer.
 const TICK: Duration = Duration::from_secs(1);
-/// A quiet watch with `progress_notify` gets a mark after so many ticks (E7).
+/// A watch with `progress_notify` that has had no events gets a progress notification after this number of ticks (E7).
 const NOTIFY_TICKS: u64 = 5;
-/// The most progress requests that wait. The newest one stands for all further ones.
+/// The most progress requests that wait. When the queue is full, a new request replaces the newest one.
 const MAX_PROGRESS_REQUESTS: usize = 16;
 /// The most watchers of one stream that catch up at a time.
 const MAX_CATCHING_UP: usize = 8;
-/// A stream lets other tasks run after so many steps without an answer.
+/// A stream yields to other tasks after this number of steps without a response.
 const MAX_STEPS: usize = 64;
 
-/// A request that has waited for a new timestamp.
+/// A request that needs a new timestamp from the TSO before it can be handled.
 enum Prepared {
     Create(WatchCreateRequest),
     Progress,
 }
 
-/// Knows the rights of a stream's client (J7).
+/// The authorizer of a watch stream. It knows the rights of the stream's client (J7).
 pub trait WatchJudge: Send {
-    /// Whether the policy has changed since the last call. An error ends the stream.
+    /// Returns whether the users or roles have changed since the last call. An error ends the stream.
     fn has_new_policy(&mut self) -> Result<bool, Error>;
 
-    /// Why the client may not have this watch now.
+    /// Returns the reason why the client may not have this watch now, or `None` if it may.
     fn refusal(&self, request: &WatchCreateRequest) -> Option<String>;
 
-    /// The user in whose share a new watch counts (J19).
+    /// Returns the user against whose limit a new watch counts (J19).
     fn user(&self) -> Option<&Arc<str>>;
 }
 
-/// The answers of one call of Watch. It works only while it is read, and goes on after the end of the requests.
+/// The responses of one Watch stream. The stream does work only while its caller waits for the next responses. Its
+/// watches go on after the client has closed the request side.
 pub struct WatchStream {
     hub: Arc<Hub>,
-    /// From the first watch on.
+    /// The registration at the hub. `None` until the first watch is requested.
     subscription: Option<Subscription>,
     requests: Fuse<BoxStream<'static, WatchRequest>>,
-    /// Encloses the keys of all watchers, and of the request that waits or is prepared.
+    /// The stream's watched range. It encloses the keys of all watchers, and of the request in `waiting` or
+    /// `preparing`.
     wish: Option<KeyRange>,
-    /// A watch without a start waits here until a reader of its keys is open. Its start then lies inside the ring.
+    /// A create request without a start revision waits here until a reader of its keys is open. The timestamp that it
+    /// takes afterwards lies inside the ring, so the watcher needs no fetch.
     waiting: Option<WatchCreateRequest>,
-    /// Later requests wait for this one, because clients match the answers by their order.
+    /// The request that waits for its timestamp. Later requests wait behind it, because clients match responses to
+    /// requests by their order.
     preparing: Option<BoxFuture<'static, Result<(Prepared, i64), Error>>>,
     watchers: Watchers,
     next_id: i64,
-    /// The [break](Hub::broken) whose watchers are canceled.
+    /// The last value of [`Hub::broken`] that this stream has handled, by cancelling its watchers.
     broken: i64,
     /// The revisions that progress requests wait for.
     progress: VecDeque<i64>,
@@ -78,7 +93,7 @@ pub struct WatchStream {
     tick: Option<BoxFuture<'static, ()>>,
     ticks: u64,
     judge: Option<Box<dyn WatchJudge>>,
-    /// Without a judge, the watches count in the share of this user.
+    /// The user against whose limit the watches count, if the stream has no authorizer.
     user: Option<Arc<str>>,
 }
 
@@ -108,15 +123,17 @@ impl WatchStream {
         }
     }
 
-    /// Has each watch judged at its start, and after each new policy: before its next event, or at the next tick.
+    /// Sets the stream's authorizer. Each watch is then checked when it is created, and again after each change of
+    /// users or roles: before its next event, or within a second.
     #[must_use]
     pub fn judged(self, judge: Box<dyn WatchJudge>) -> Self {
         Self { judge: Some(judge), ..self }
     }
 
-    /// The next answers. The stream keeps no events between two calls, and a call may be cancelled without a loss.
+    /// Waits for the next responses. The stream keeps no events between two calls, and a cancelled call loses none.
     ///
-    /// When `memory` refuses a revision, the call ends with the answers before that revision, which may be none.
+    /// The stream asks `memory` before it adds the events of a revision. After a refusal, the call returns the
+    /// responses before that revision, which may be none.
     ///
     /// # Errors
     /// An error ends the stream.
@@ -131,7 +148,7 @@ impl WatchStream {
         }
     }
 
-    /// Whether a watcher still lacks events that the others have passed.
+    /// Returns whether a watcher still lacks events below the stream's position.
     pub fn is_behind(&self) -> bool {
         !self.watchers.behind().is_empty()
     }
@@ -155,9 +172,10 @@ impl WatchStream {
         Poll::Pending
     }
 
-    /// Does a bounded amount of each kind of work. False if there was none.
+    /// Does a bounded amount of each kind of work. Returns false if there was no work.
     fn step(&mut self, task: &mut task::Context<'_>, memory: Memory<'_>) -> Result<bool, Error> {
-        // First: the hub has skipped events only for the watchers that the stream had when it fell asleep.
+        // Take over the position from the sleep before any watcher is added. The hub has skipped only the events that
+        // were of no interest to the watchers that the stream had when it fell asleep.
         if let Some(position) = self.subscription.as_ref().and_then(Subscription::wake) {
             self.watchers.position = position;
         }
@@ -167,13 +185,14 @@ impl WatchStream {
         let has_followed = self.follow(&mut *memory);
         let has_opened = self.open(task)?;
         let has_caught_up = self.catch_up(task, memory);
-        // Once more: the events of this step may be younger than a policy that has come meanwhile.
+        // Check the rights again: this step may have taken events that were written after a right was revoked.
         self.judge_again()?;
         self.answer_progress();
         let has_ticked = self.tick(task)?;
         Ok(has_request || has_followed || has_opened || has_caught_up || has_ticked)
     }
 
+    /// Cancels the watchers that have lost their right to read, if the users or roles have changed.
     fn judge_again(&mut self) -> Result<(), Error> {
         let Some(judge) = &mut self.judge else { return Ok(()) };
         let is_new = judge.has_new_policy()?;
@@ -185,6 +204,7 @@ impl WatchStream {
         Ok(())
     }
 
+    /// Advances the pending request, or else takes the client's next one. Returns whether anything has happened.
     fn take_request(&mut self, task: &mut task::Context<'_>) -> Result<bool, Error> {
         if let Some(preparing) = &mut self.preparing {
             let Poll::Ready(prepared) = preparing.poll_unpin(task) else { return Ok(false) };
@@ -221,12 +241,13 @@ impl WatchStream {
             Some(Box::pin(async move { Ok((request, revision::of(context.present().await?.timestamp()))) }));
     }
 
-    /// The request as a watcher keeps it, or why it is refused. A refused request must not open a reader.
+    /// Validates a create request. Returns it in the form that a watcher keeps, or the reason for its refusal. This
+    /// comes first, because a refused request must not open a reader.
     fn examine(&self, mut request: WatchCreateRequest) -> Result<WatchCreateRequest, String> {
         if let Some(reason) = self.judge.as_ref().and_then(|judge| judge.refusal(&request)) {
             return Err(reason);
         }
-        // Copies: the request's bytes may be a part of a large buffer.
+        // Copy the keys: the request's bytes may be a slice that keeps a large buffer in memory.
         request.key = if request.key.is_empty() { Bytes::from_static(&[0]) } else { copied(&request.key) };
         request.range_end = copied(&request.range_end);
         request.filters = [0, 1].into_iter().filter(|filter| request.filters.contains(filter)).collect();
@@ -243,7 +264,8 @@ impl WatchStream {
         Ok(request)
     }
 
-    /// Asks for a span with a new watch's keys, and creates the watch at once if the front knows its start (E19).
+    /// Adds the keys of a new watch to the watched range. Creates the watch at once if its start revision is at most
+    /// one above the newest revision that this gateway knows (E19). Otherwise the request waits for a new timestamp.
     fn begin(&mut self, request: WatchCreateRequest) {
         if self.watchers.all.is_empty() {
             self.narrow();
@@ -252,7 +274,8 @@ impl WatchStream {
         self.subscription.get_or_insert_with(|| self.hub.subscribe()).wish(self.wish.clone());
         let newest = revision::of(self.hub.context.client().newest_timestamp());
         let start = request.start_revision;
-        // Without a start, the newest revision would show writes that have returned at other fronts before this call.
+        // A watch without a start revision needs a new timestamp. From this gateway's newest revision, it would show
+        // writes that other gateways had completed before the request.
         if start == 0 && !planted!("start-from-newest") {
             self.waiting = Some(request);
         } else if start <= newest + 1 && self.hub.context.is_ready() {
@@ -262,7 +285,8 @@ impl WatchStream {
         }
     }
 
-    /// Gives up the keys of the watchers that have ended. Not while a new watch waits or is prepared.
+    /// Shrinks the watched range to the keys of the remaining watchers. No create request may be pending, because its
+    /// keys would be dropped too.
     fn narrow(&mut self) {
         assert!(self.waiting.is_none() && self.preparing.is_none(), "E18: a pending watch keeps its keys");
         self.wish = self.watchers.narrow();
@@ -288,9 +312,10 @@ impl WatchStream {
         self.watchers.ready.push_back(WatchResponse { canceled: true, cancel_reason, ..created });
     }
 
-    /// Adds a watcher, and gives its id.
+    /// Adds an opening watcher, and returns its id. Fails if the client lacks the right, or a limit on watches is
+    /// reached.
     fn admit(&mut self, request: WatchCreateRequest, present: i64) -> Result<i64, (EtcdFailure, String)> {
-        // The policy may have changed while the watch was prepared.
+        // The client's rights may have changed while the request waited for its timestamp.
         if let Some(reason) = self.judge.as_ref().and_then(|judge| judge.refusal(&request)) {
             return Err((EtcdFailure::Refused, reason));
         }
@@ -315,8 +340,11 @@ impl WatchStream {
         Ok(id)
     }
 
-    /// Lets the oldest new watcher have events: after its check (E19), and when the stream can go on in a span that has
-    /// its keys too (E18). The other watchers get their events meanwhile.
+    /// Advances the oldest opening watcher, and returns whether anything has happened. The other watchers get their
+    /// events meanwhile.
+    ///
+    /// A watcher opens after two conditions hold. Its start revision is known not to be compacted (E19). And the
+    /// stream's position has reached the start of a span that covers both this watcher and the open ones (E18).
     fn open(&mut self, task: &mut task::Context<'_>) -> Result<bool, Error> {
         let Some((id, check)) = self.watchers.opening.front_mut() else { return Ok(false) };
         let id = *id;
@@ -348,7 +376,8 @@ impl WatchStream {
         self.watchers.cancel(id, oldest);
     }
 
-    /// "Compacted" is the one error after which etcd's clients read their keys again.
+    /// Cancels all watchers if an event has arrived late, below a resolved ts, so that they may have missed it. They
+    /// are cancelled as "compacted", which is the only error after which etcd's clients read their keys again.
     fn cancel_broken(&mut self) {
         let broken = self.hub.broken();
         if broken > self.broken {
@@ -359,7 +388,7 @@ impl WatchStream {
         }
     }
 
-    /// Gives the joined watchers the ring's next events.
+    /// Gives the joined watchers the next events of the ring. Returns false if there are none yet.
     fn follow(&mut self, memory: Memory<'_>) -> bool {
         let (Some(subscription), Some(keys)) = (&self.subscription, &self.watchers.hull) else { return false };
         match subscription.next(keys, self.watchers.position) {
@@ -370,7 +399,8 @@ impl WatchStream {
         true
     }
 
-    /// Gives one watcher that is behind its next events: from the ring if that reaches back, or else from a fetch.
+    /// Gives one watcher that is behind its next events: from a ring if one reaches back so far, or else from a fetch.
+    /// Returns whether anything has happened.
     fn catch_up(&mut self, task: &mut task::Context<'_>, memory: Memory<'_>) -> bool {
         let waiting = self.watchers.behind().iter().filter(|id| !self.watchers.fetches.contains_key(id));
         let ids: Vec<i64> = self.watchers.fetches.keys().chain(waiting).take(MAX_CATCHING_UP).copied().collect();
@@ -400,13 +430,15 @@ impl WatchStream {
         false
     }
 
+    /// Queues a progress request, and asks the readers to reach its revision soon.
     fn want_progress(&mut self, revision: i64) {
         self.progress.truncate(MAX_PROGRESS_REQUESTS - 1);
         self.progress.push_back(revision);
         self.wish.iter().for_each(|keys| self.hub.want(keys, revision));
     }
 
-    /// A client sets the position of each of its watches to the answer. So all of them must stand exactly there (E7).
+    /// Answers the progress requests whose revision the stream has reached. A client resumes all its watches from the
+    /// revision in the response, so no watcher may be behind that revision, or ahead of it (E7).
     fn answer_progress(&mut self) {
         while let Some(&wanted) = self.progress.front() {
             let Watchers { all, position, opening, .. } = &self.watchers;
@@ -422,6 +454,7 @@ impl WatchStream {
         }
     }
 
+    /// Does the periodic work if the timer has fired, and returns whether it has.
     fn tick(&mut self, task: &mut task::Context<'_>) -> Result<bool, Error> {
         if self.subscription.is_none() {
             return Ok(false);
@@ -444,7 +477,7 @@ impl WatchStream {
         Ok(true)
     }
 
-    /// False if the hub has news meanwhile.
+    /// Asks the hub to wake this task when there is work. Returns false if the hub has work for the stream already.
     fn sleep(&self, task: &task::Context<'_>) -> bool {
         let Watchers { hull, position, opening, .. } = &self.watchers;
         let waits_for_mark = !self.progress.is_empty() || !opening.is_empty();

@@ -1,4 +1,7 @@
-//! The watchers of one stream, and the answers that wait for its client.
+//! The watchers of one Watch stream, and the responses that wait for its client.
+//!
+//! The events arrive in *pieces*: runs of whole revisions, which are complete up to a revision called the *mark*. This
+//! file selects each watcher's events from a piece, and tracks how far each watcher has come.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -16,25 +19,27 @@ use super::ring::{self, Piece};
 use super::spans::hull;
 use crate::context::Context;
 
-/// A stream takes no further revision when its answers have so many bytes.
+/// A stream takes no further revision from a piece once the selected events have this size.
 const READY_BYTES: usize = 256 << 10;
-/// The most events that watchers take together, beyond one copy of a revision. Above that they take the revision one
-/// after the other (E6).
+/// Bounds the fan-out of one revision: the most events that the watchers take together, beyond one copy of the
+/// revision. Above that, they take the revision one after the other. Otherwise a delete of 10,000 keys would put ten
+/// million events into memory for 1,000 watchers (E6).
 const MAX_SHARED_EVENTS: usize = 64 << 10;
-/// The same in bytes.
+/// Bounds the same fan-out in bytes.
 const MAX_SHARED_BYTES: usize = 4 << 20;
 
-/// Takes memory for the events of one more revision in the next answers. False if there is none now.
+/// A callback that reserves the given bytes for the events of one more revision. It returns false if no memory is free
+/// now.
 pub type Memory<'a> = &'a mut (dyn FnMut(usize) -> bool + Send);
 
 pub struct Watcher {
     pub request: WatchCreateRequest,
     pub keys: KeyRange,
-    /// The watcher wants no event up to this revision: it has them, or they lie before its start.
+    /// The watcher needs no event up to this revision: it has got those events, or they lie before its start.
     pub done: i64,
-    /// False while it is among the `opening` watchers.
+    /// False while the watcher is new, and gets no events yet.
     pub is_open: bool,
-    /// Whether it has had no event since its last mark.
+    /// Whether the watcher has had no event since the last round of progress notifications.
     pub is_quiet: bool,
     pub _permit: Permit,
 }
@@ -45,28 +50,32 @@ impl Watcher {
         revision > self.done && self.keys.contains(ring::key(event)) && !self.request.filters.contains(&filter.into())
     }
 
-    /// The event as this watcher gets it. It shares the bytes of the original.
+    /// Returns the event as this watcher gets it, with the previous value only if the watcher has asked for it. The
+    /// result shares the bytes of the original.
     fn shape(&self, event: &Event) -> Event {
         let prev_kv = if self.request.prev_kv { event.prev_kv.clone() } else { None };
         Event { r#type: event.r#type, kv: event.kv.clone(), prev_kv }
     }
 }
 
-/// Most watchers are *joined*: they have all events up to `position`, and take the next ones together. The others are
-/// *behind*, or still *opening*.
+/// The watchers of one stream. Most are *joined*: they have all events up to `position`, and take the next ones
+/// together. A watcher that is *behind* lacks older events, and catches up alone. An *opening* watcher is new, and gets
+/// no events yet.
 pub struct Watchers {
     context: Arc<Context>,
     pub all: BTreeMap<i64, Watcher>,
     pub position: i64,
     behind: BTreeSet<i64>,
+    /// The requests for old events from the stores, by the id of the watcher that is behind.
     pub fetches: BTreeMap<i64, Fetch>,
     joined: Index,
-    /// The new watchers that get nothing yet, the oldest first, each with its check until that has passed.
+    /// The opening watchers, the oldest first. Each has its read of the compacted revision, until that read returns.
     pub opening: VecDeque<(i64, Option<Check>)>,
-    /// Encloses the keys of all open watchers.
+    /// A range that encloses the keys of all open watchers.
     pub hull: Option<KeyRange>,
-    /// Whether a watcher has ended since the hull was last narrowed.
+    /// Whether a watcher has ended since `hull` was last computed, so that it may be too wide.
     pub has_lost_keys: bool,
+    /// The responses that wait for the client.
     pub ready: VecDeque<WatchResponse>,
 }
 
@@ -85,7 +94,7 @@ impl Watchers {
         self.opening.push_back((id, check));
     }
 
-    /// Lets a watcher have events.
+    /// Lets an opening watcher get events. It becomes joined, or is behind if it starts below the position.
     pub fn open(&mut self, id: i64) {
         let watcher = self.all.get_mut(&id).expect("an opening watcher exists");
         watcher.is_open = true;
@@ -94,7 +103,7 @@ impl Watchers {
         self.set_behind(id, is_behind);
     }
 
-    /// Makes the hull as small as it can be. Gives that of all watchers, also of the opening ones.
+    /// Shrinks `hull` to the open watchers. Returns the smallest range that encloses the opening watchers too.
     pub fn narrow(&mut self) -> Option<KeyRange> {
         let add = |keys: Option<KeyRange>, watcher: &Watcher| Some(hull(keys.as_ref(), &watcher.keys));
         self.has_lost_keys = false;
@@ -121,7 +130,7 @@ impl Watchers {
         });
     }
 
-    /// Ends a watcher whose client may no longer read its keys. The events that wait for it go too (J7).
+    /// Ends a watcher whose client has lost the right to read its keys. Its unsent events are dropped too (J7).
     pub fn expel(&mut self, id: i64, reason: String) {
         self.ready.retain(|answer| answer.watch_id != id || answer.events.is_empty());
         self.cancel(id, 0);
@@ -141,7 +150,8 @@ impl Watchers {
         self.context.metrics.slow_watchers.add(self.behind.len() as i64 - before);
     }
 
-    /// Moves the position over events that are not taken together. The joined watchers stay where they were.
+    /// Advances the position without delivering events. The joined watchers that need the skipped revisions are then
+    /// behind, and catch up alone.
     pub fn jump(&mut self, position: i64) {
         assert!(self.position <= position, "E7: the position of a stream never goes back");
         let joined = self.all.iter().filter(|(id, watcher)| watcher.is_open && !self.behind.contains(id));
@@ -154,7 +164,7 @@ impl Watchers {
         self.position = position;
     }
 
-    /// Gives the joined watchers revisions that follow the position.
+    /// Gives the joined watchers the first revisions of a piece that follows the position, and advances the position.
     pub fn advance(&mut self, piece: &Piece, memory: Memory<'_>) {
         let Selection { events, mark, is_crowded } =
             select(&self.all, piece, memory, |key| self.joined.candidates(key));
@@ -165,8 +175,8 @@ impl Watchers {
         }
     }
 
-    /// Gives a watcher that is behind revisions that follow its own position. It joins the others when it has reached
-    /// them.
+    /// Gives a watcher that is behind the first revisions of a piece that follows its `done`. The watcher becomes
+    /// joined when it has reached the stream's position.
     pub fn catch_up(&mut self, id: i64, piece: &Piece, memory: Memory<'_>) {
         let Selection { events, mark, .. } = select(&self.all, piece, memory, |_| [id].into_iter());
         self.send(events);
@@ -176,7 +186,8 @@ impl Watchers {
         self.set_behind(id, is_behind);
     }
 
-    /// Sends the position to each joined watcher that has asked for marks, and has had no event since the last call.
+    /// Sends the position as a progress notification to each joined watcher that has set `progress_notify`, and has had
+    /// no event since the last call.
     pub fn notify_quiet(&mut self) {
         for (&watch_id, watcher) in self.all.iter_mut().filter(|(_, watcher)| watcher.request.progress_notify) {
             let is_joined = watcher.is_open && !self.behind.contains(&watch_id);
@@ -188,8 +199,8 @@ impl Watchers {
         }
     }
 
-    /// One answer for each revision and watcher, or fragments if the watcher has asked for them. Some programs read
-    /// only the first event of an answer.
+    /// Queues one response for each revision and watcher, split into fragments if the watcher has asked for that.
+    /// Revisions do not share a response, because some programs read only the first event of each.
     fn send(&mut self, selected: BTreeMap<(i64, i64), Vec<Event>>) {
         for ((revision, watch_id), events) in selected {
             let Some(watcher) = self.all.get_mut(&watch_id) else { continue };
@@ -214,17 +225,19 @@ impl Watchers {
     }
 }
 
-/// The first revisions of a piece.
+/// The events that the watchers take from the first revisions of a piece.
 struct Selection {
-    /// By revision and watcher.
+    /// The events, by revision and watcher id.
     events: BTreeMap<(i64, i64), Vec<Event>>,
     /// The revision up to which the events are complete.
     mark: i64,
-    /// Whether the revision behind the mark is too large for its watchers together. That never happens to a single
-    /// watcher.
+    /// Whether the revision after `mark` has too large a fan-out for its watchers to take it together. That never
+    /// happens with a single watcher.
     is_crowded: bool,
 }
 
+/// Selects the events of a piece for the watchers that `candidates` names for each key. Stops early when the result is
+/// large enough, when `memory` refuses, or before a revision whose fan-out is too large.
 fn select<'a, I: Iterator<Item = i64>>(
     watchers: &BTreeMap<i64, Watcher>,
     piece: &'a Piece,
