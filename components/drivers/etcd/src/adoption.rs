@@ -1,5 +1,10 @@
-//! Before a front (an etcd gateway) serves, it makes sure that the stored revisions are those of this cluster (E9). It
-//! also keeps the list of fronts.
+//! *Adoption*: before an etcd gateway serves, it makes sure that the stored revisions belong to this cluster (E9).
+//!
+//! A restore gives all keys new timestamps. The waiters of a lock would lose their order, and a resumed watch would
+//! miss deletes. So the key `etcd/id` names the cluster. A gateway that finds another id there revokes all leases,
+//! compacts to the present, and writes its own id.
+//!
+//! This file also keeps the member list, which has the URL of each gateway.
 
 use bytes::Bytes;
 use txn::{Client, Transaction};
@@ -11,7 +16,7 @@ use crate::revision;
 
 /// The most leases that one transaction revokes.
 const LEASES_AT_A_TIME: usize = 16;
-/// The most fronts in the list.
+/// The most gateways in the member list.
 const MAX_MEMBERS: usize = 4096;
 /// The keys in one page of the search for leased keys.
 const PAGE_KEYS: usize = 256;
@@ -19,11 +24,13 @@ const PAGE_KEYS: usize = 256;
 const UNFINISHED_RESTORE: &str = "the restore of an etcd snapshot is not finished: wait for it; if it has ended, restart \
     all servers without --etcd-addr, and repeat `raftyard ctl etcd restore FILE` or run `raftyard ctl etcd give-up`";
 
-/// One transaction of the adoption. Gives the revision at which the first front began, when no step is left.
+/// Runs one transaction of the adoption. Returns `None` if more steps must follow, and otherwise the revision at which
+/// the first gateway began.
 pub async fn step(context: &Context) -> Result<Option<i64>, txn::Error> {
     let cluster = context.config.cluster.0 as i64;
     let body = |txn: Transaction| async move {
-        // Each step reads this record, so a slow front cannot commit after a quick one has begun to serve.
+        // Each step reads this key, and so conflicts with the end of the adoption. A slow gateway therefore cannot
+        // revoke leases after a quick one has begun to serve.
         let record = txn.get(OWNER).await?;
         if txn.get(RESTORING).await?.is_some() {
             return Err(txn::Error::Aborted { reason: UNFINISHED_RESTORE.to_owned() });
@@ -36,7 +43,8 @@ pub async fn step(context: &Context) -> Result<Option<i64>, txn::Error> {
         if let Some(([_, origin], _)) = owner.filter(|([owner, _], _)| *owner == cluster) {
             return Ok(Some(origin));
         }
-        // The keys are new. Or a recovery has lost the record, and other fronts may serve leases.
+        // Without the key, revoke nothing. Either the cluster is new, or a recovery has lost the key, and then other
+        // gateways may be serving the leases.
         if record.is_none() {
             txn.put(OWNER, records::encode_numbers([cluster, present]));
             return Ok(None);
@@ -53,7 +61,8 @@ pub async fn step(context: &Context) -> Result<Option<i64>, txn::Error> {
     context.client().transact_with(Context::options(), body).await
 }
 
-/// Makes copied keys those of this cluster. Their history begins now, so each older watch gets "compacted".
+/// Adopts copied keys, and deletes the member list of the other cluster. The history begins now, so each watch from an
+/// older revision gets "compacted".
 pub async fn adopt_copy(txn: &Transaction, cluster: ClusterId) -> Result<(), txn::Error> {
     for (key, _) in txn.scan(KeyRange::prefix(MEMBERS), MAX_MEMBERS).await? {
         txn.delete(key);
@@ -61,10 +70,11 @@ pub async fn adopt_copy(txn: &Transaction, cluster: ClusterId) -> Result<(), txn
     begin_history(txn, cluster).await
 }
 
-/// The same in a standby, whose list of members is its own (M16). A cluster without the port's keys stays so.
+/// Adopts the keys of a standby cluster that becomes a primary, so that the history begins now (M16). The member list
+/// stays, because a standby has its own. Does nothing in a cluster that has never had etcd's keys.
 ///
 /// # Errors
-/// Those of a read.
+/// Fails with the errors of a read.
 pub async fn adopt_standby(txn: &Transaction, cluster: ClusterId) -> Result<(), txn::Error> {
     if is_used(txn).await? { begin_history(txn, cluster).await } else { Ok(()) }
 }
@@ -79,7 +89,7 @@ async fn is_used(txn: &Transaction) -> Result<bool, txn::Error> {
     Ok(txn.get(OWNER).await?.is_some() || !txn.scan(records::keys_and_leases(), 1).await?.is_empty())
 }
 
-/// Puts the front's URL into the list of members (E10).
+/// Puts this gateway's URL into the member list (E10).
 pub async fn announce(context: &Context) -> Result<(), txn::Error> {
     let key = &[MEMBERS, &context.config.store.0.to_be_bytes()].concat();
     let url = &context.config.url;
@@ -93,7 +103,7 @@ pub async fn announce(context: &Context) -> Result<(), txn::Error> {
     context.client().transact_with(Context::options(), body).await
 }
 
-/// Each store that has run a front, with its last URL.
+/// Returns each store that has run a gateway, with its last URL.
 pub async fn members(present: &txn::Snapshot) -> Result<Vec<(StoreId, String)>, txn::Error> {
     let member = |(key, url): (Bytes, Bytes)| {
         Some((StoreId(u64::from_be_bytes(*key.last_chunk()?)), String::from_utf8_lossy(&url).into_owned()))
@@ -101,16 +111,17 @@ pub async fn members(present: &txn::Snapshot) -> Result<Vec<(StoreId, String)>, 
     Ok(present.scan(KeyRange::prefix(MEMBERS), MAX_MEMBERS).await?.into_iter().filter_map(member).collect())
 }
 
-/// Whether the fronts of a cluster take the keys for their own, by the value of [`OWNER`].
+/// Returns whether `record`, the value of [`OWNER`], names this cluster. The gateways then treat the keys as their own.
 pub fn is_adopted(record: &Bytes, cluster: ClusterId) -> bool {
     records::decode_numbers(record).is_some_and(|([owner, _], _)| owner == cluster.0 as i64)
 }
 
-/// Has the next front that starts treat the keys as a copy: it revokes all leases, and compacts to the present. For
-/// keys that a restore or a recovery has changed. No front may run. False if the cluster has nothing of a front.
+/// Makes the next gateway that starts treat the keys as a copy: it revokes all leases, and compacts to the present. Use
+/// this after a restore or a recovery has changed the keys, while no gateway runs. Returns false if the cluster has no
+/// data of a gateway.
 ///
 /// # Errors
-/// Those of a transaction. The call may be repeated.
+/// Fails with the errors of a transaction. The call may then be repeated.
 pub async fn reset(client: &Client) -> Result<bool, txn::Error> {
     let body = |txn: Transaction| async move {
         let is_used = is_used(&txn).await?;
@@ -123,10 +134,10 @@ pub async fn reset(client: &Client) -> Result<bool, txn::Error> {
 }
 
 /// Deletes each key that has a lease. An adoption finds such keys only by the records of their leases, which a restore
-/// or a recovery may have removed. No front may run.
+/// or a recovery may have removed. No gateway may run during this call.
 ///
 /// # Errors
-/// Those of a transaction. The call may be repeated.
+/// Fails with the errors of a transaction. The call may then be repeated.
 pub async fn delete_leased_keys(client: &Client) -> Result<(), txn::Error> {
     if planted!("reset-leaves-leased-keys") {
         return Ok(());

@@ -1,5 +1,5 @@
-//! The checks of a request that need no data. They come in etcd's order, so that a request with two faults gets etcd's
-//! error.
+//! Validates etcd's requests, as far as that needs no stored data. The checks run in etcd's order, so that a request
+//! with two faults gets the same error as from etcd.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,8 @@ use proto::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
 use crate::error::Error;
 use crate::records::MAX_KEY_BYTES;
 
-/// A bound of a range may be the successor of the longest key.
+/// Checks the start and the end of a range. Each may be one byte longer than a key, to name the successor of the
+/// longest key.
 pub fn bounds(key: &[u8], end: &[u8]) -> Result<(), Error> {
     if key.is_empty() {
         return Err(Error::EmptyKey);
@@ -47,7 +48,7 @@ pub fn txn(request: &TxnRequest, max_operations: usize) -> Result<(), Error> {
     Writes::of(&request.failure).map(drop)
 }
 
-/// A nested Txn may have as many operations as its parent has left.
+/// Checks the number of operations, and each operation. A nested Txn may have as many as its parent has left.
 fn operations(request: &TxnRequest, most: usize) -> Result<(), Error> {
     let count = request.compare.len().max(request.success.len()).max(request.failure.len());
     let left = most.checked_sub(count).ok_or(Error::TooManyOperations)?;
@@ -61,7 +62,7 @@ fn operations(request: &TxnRequest, most: usize) -> Result<(), Error> {
     })
 }
 
-/// Whether a Txn has a put or a delete in any branch.
+/// Returns whether a Txn has a put or a delete in any branch.
 pub fn may_write(request: &TxnRequest) -> bool {
     request.success.iter().chain(&request.failure).any(|operation| match &operation.request {
         Some(Request::RequestPut(_) | Request::RequestDeleteRange(_)) => true,
@@ -70,7 +71,7 @@ pub fn may_write(request: &TxnRequest) -> bool {
     })
 }
 
-/// Whether an operation in any branch is for more than one key.
+/// Returns whether an operation in any branch is for more than one key.
 pub fn has_range(request: &TxnRequest) -> bool {
     request.success.iter().chain(&request.failure).any(|operation| match &operation.request {
         Some(Request::RequestRange(range)) => !range.range_end.is_empty(),
@@ -85,13 +86,16 @@ pub fn has_range(request: &TxnRequest) -> bool {
 struct Writes<'a> {
     puts: BTreeSet<&'a Bytes>,
     deleted_keys: BTreeSet<&'a Bytes>,
-    /// The ends by the starts. No two ranges overlap, so a put needs one look: nested Txns can have 100,000 of both.
+    /// Maps the start of each deleted range to its end. Overlapping ranges are merged, so that a put needs only one
+    /// lookup. That matters because nested Txns can have 100,000 puts and as many deletes.
     deleted_ranges: BTreeMap<&'a [u8], &'a [u8]>,
 }
 
 impl<'a> Writes<'a> {
-    /// Refuses a key that is put twice, or put and deleted. Like etcd it overlooks a delete without an end, and a
-    /// delete in a later nested Txn. Those operations run in their order.
+    /// Collects the writes of a branch, and refuses a key that is put twice, or both put and deleted.
+    ///
+    /// Like etcd, this check overlooks a delete whose range has no end, and a delete in a later nested Txn. Such
+    /// operations simply run in their order.
     fn of(operations: &'a [RequestOp]) -> Result<Self, Error> {
         let requests = || operations.iter().filter_map(|operation| operation.request.as_ref());
         let mut writes = Self::default();
@@ -137,7 +141,7 @@ impl<'a> Writes<'a> {
         self.deleted_ranges.insert(start, end);
     }
 
-    /// The last deleted range that begins at or before a key.
+    /// Returns the last deleted range that begins at or before a key.
     fn last_range_up_to(&self, key: &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
         self.deleted_ranges.range::<&'a [u8], _>(..=key).next_back().map(|(start, end)| (*start, *end))
     }

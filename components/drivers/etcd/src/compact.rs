@@ -1,4 +1,8 @@
-//! Compact notes its revision (E8), and the history point follows that record (E15).
+//! etcd's Compact request, and the background job that lets GC follow it.
+//!
+//! Compact only stores its revision, and reads below that revision are then refused (E8). etcd's keys have a GC safe
+//! point of their own, the *history point*. The job advances it to the compacted revision - 1, and GC then frees the
+//! space (E15).
 
 use std::time::Duration;
 
@@ -11,7 +15,8 @@ use crate::error::Error;
 use crate::records::{self, COMPACTED};
 use crate::revision;
 
-/// Takes the revision in eight bytes. A full disk takes it, because Compact is the first step of etcd's cure.
+/// The stored procedure for Compact. Its argument is the revision in eight bytes. It runs even on a full disk, because
+/// Compact is the first step by which etcd's operators free space.
 pub const COMPACT: Procedure = Procedure { number: 6, passes_full_disk: true, run: procedure };
 
 pub async fn compact(context: &Context, revision: i64) -> Result<(), Error> {
@@ -23,11 +28,12 @@ pub async fn compact(context: &Context, revision: i64) -> Result<(), Error> {
     }
 }
 
-/// After so many failures in a row the cluster's health names the last one.
+/// After more failures in a row than this, the cluster's health report shows the last one.
 const TOLERATED_FAILURES: usize = 3;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Runs for ever. Before the end of an upgrade, a step has no effect.
+/// Advances the history point periodically, and never returns. That has no effect until the cluster version supports
+/// the history point.
 pub async fn keep_history(context: &Context, lasting_failure: &Mutex<Option<Error>>) {
     let mut failures = 0;
     loop {
@@ -42,14 +48,15 @@ pub async fn keep_history(context: &Context, lasting_failure: &Mutex<Option<Erro
 async fn advance_history(context: &Context) -> Result<(), Error> {
     let client = context.client();
     if client.is_standby() {
-        // No watch of a client resumes here, and no Compact is copied.
+        // A standby cluster serves no etcd watches, and gets no Compact from its primary. So it needs no history, and
+        // the point advances to the present.
         return match client.timestamp().await {
             Err(txn::Error::Standby) => Ok(client.advance_history(client.newest_timestamp()).await?),
             outcome => Ok(outcome.map(drop)?),
         };
     }
     let compacted = records::compacted(context.present().await?.get(COMPACTED).await?);
-    // A watch from the compacted revision needs the deletes of that revision.
+    // Stay one revision below: a watch from the compacted revision needs the deletes of that revision.
     Ok(client.advance_history(revision::timestamp(compacted.saturating_sub(1))).await?)
 }
 

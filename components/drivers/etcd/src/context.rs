@@ -1,4 +1,4 @@
-//! What all requests of a front (an etcd gateway) share: its client, its settings, and the bounds of its history.
+//! What all requests of one etcd gateway (a *front*) share: its client, its settings, and the bounds of its history.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,49 +24,52 @@ use crate::turns::Turns;
 
 /// How long a request waits for a region or the coordinator. etcd waits as long.
 pub const TIMEOUT: Duration = Duration::from_secs(7);
-/// The locks of a dead server stop all watches until they expire (E6).
+/// The lifetime of a transaction's locks. It is short, because the locks of a dead server stall all watches of their
+/// keys until they expire (E6).
 const LOCK_TTL: Duration = Duration::from_secs(1);
-/// A local read shows each write that has returned so long before.
+/// The most staleness of a local read: it sees each write that has returned at least this long ago.
 const LOCAL_READ_AGE: Duration = Duration::from_millis(100);
-/// Some clients take a server with a lower term for a stale one. No front is stale, so all name one term for ever.
+/// The raft term in each response header. Some clients take a server with a lower term for a stale one. No gateway is
+/// stale, so all of them always report the same term.
 const TERM: u64 = 1;
 
-/// The identity and the bounds of a front.
+/// The identity and the limits of a gateway.
 #[derive(Clone, Debug, Default)]
 pub struct Config {
-    /// The cluster.
+    /// The id of the cluster.
     pub cluster: ClusterId,
-    /// The store of the front. Clients see it as the member's id.
+    /// The store that hosts the gateway. Clients see it as the member's id.
     pub store: StoreId,
-    /// Where clients reach the front.
+    /// The URL at which clients reach the gateway.
     pub url: String,
-    /// The largest write, and the size of a fragment of a watch.
+    /// The size limit of a write request. It is also the size of a fragment of a watch response.
     pub max_request_bytes: usize,
     /// The most compares of a Txn, and the most operations in each of its branches.
     pub max_txn_operations: usize,
-    /// The most watches of all streams.
+    /// The most watches of all streams together.
     pub max_watchers: usize,
-    /// The memory for recent events. Watches that are further behind share as much again.
+    /// The memory for recent events. The cache for watches that are further behind has the same size again.
     pub ring_bytes: usize,
     /// Whether a `serializable` Range may be stale, and reads at the nearest replica (E4).
     pub has_local_reads: bool,
-    /// How often the front moves the history point (E15), and sweeps the lists of leases (X19). It must be well below
-    /// the life time of old versions.
+    /// How often the gateway advances the GC safe point of etcd's keys (E15), and removes stale entries from the key
+    /// lists of leases (X19). The period must be well below `gc.life-time`.
     pub history_period: Duration,
-    /// The level that the cluster is known to have reached (C17).
+    /// The cluster version that is known to be reached. It gates new features (C17).
     pub level: Arc<AtomicU32>,
-    /// Whether the front asks for the cluster's role, and serves nothing in a standby (M10).
+    /// Whether the gateway asks if its cluster is a standby (a read-only copy of another one), and then serves nothing
+    /// (M10).
     pub checks_role: bool,
-    /// The ranges of keys that the front reads for its watches.
+    /// The limits on the key ranges that the gateway reads for its watches.
     pub spans: SpanBounds,
 }
 
-/// The bounds of a front's spans (E18).
+/// The limits on a gateway's *spans*: the key ranges that it reads for all its watches (E18).
 #[derive(Clone, Copy, Debug)]
 pub struct SpanBounds {
-    /// The most spans, at least one. Each has its own rounds of polls.
+    /// The most spans; at least 1. Each span polls the stores separately.
     pub most: usize,
-    /// A span stays so long after its last watch, and spans shrink so often.
+    /// How long a span stays after its last watch has ended, and how often spans shrink to the watched keys.
     pub period: Duration,
 }
 
@@ -77,11 +80,13 @@ impl Default for SpanBounds {
 }
 
 impl Config {
+    /// Returns whether the cluster version allows *tickets*, by which a put attaches its key to a lease in another
+    /// region without two-phase commit (X16).
     pub(crate) fn has_tickets(&self) -> bool {
         self.level.load(Ordering::Relaxed) >= level::TICKETS
     }
 
-    /// The most memory for the events of one revision. A single put always fits, with its previous value.
+    /// Returns the most memory for the events of one revision. A single put always fits, with its previous value.
     pub(crate) fn max_revision_bytes(&self) -> usize {
         4 * self.ring_bytes.max(self.max_request_bytes)
     }
@@ -91,13 +96,17 @@ pub struct Context {
     pub config: Config,
     pub metrics: EtcdMetrics,
     pub leases: Leases,
-    /// Under a leader of release 0.3, the writers of one key wait here.
+    /// A queue for the writers of each key. It is used only with region leaders of release 0.3, which have no range
+    /// locks.
     pub writers: Turns<Bytes>,
-    /// How many keys follow the last pages that were given out, the newest first (E4).
+    /// Cached counts for paginated Range requests, the newest first. Each entry has a timestamp, the range that follows
+    /// a returned page, and the number of keys in that range (E4).
     pub counts: Mutex<VecDeque<(Timestamp, KeyRange, i64)>>,
-    /// Each caller of a lock holds a clone, until it has won or its key has gone (E12).
+    /// Counts the waiting callers of Lock and Campaign: each holds a clone until it has won, or its key is deleted
+    /// (E12).
     pub candidates: Arc<()>,
-    /// The revision at which the first front began. It comes when this front may serve (E9).
+    /// The revision at which the cluster's first gateway began. The value arrives when this gateway is ready to serve
+    /// (E9).
     origin: Shared<oneshot::Receiver<i64>>,
 }
 
@@ -136,7 +145,7 @@ impl Context {
         self.origin.peek().copied().or_else(|| self.origin.clone().now_or_never())?.ok()
     }
 
-    /// Waits until the front may serve. Gives the revision at which the first front began.
+    /// Waits until the gateway may serve. Returns the revision at which the cluster's first gateway began.
     pub async fn ready(&self) -> Result<i64, Error> {
         if self.client().is_standby() {
             return Err(Error::Standby);
@@ -147,25 +156,29 @@ impl Context {
         origin.and_then(Result::ok).ok_or(Error::NoLeader)
     }
 
-    /// The data at a new timestamp.
+    /// Returns a snapshot at a new timestamp.
     pub async fn present(&self) -> Result<Snapshot, Error> {
         self.ready().await?;
         Ok(self.client().snapshot(self.client().timestamp().await?))
     }
 
-    /// Recent data at the nearest replica. They have each write that this front has answered.
+    /// Returns a slightly stale snapshot that reads at the nearest replica. It has each write that this gateway has
+    /// answered.
     pub async fn recent(&self) -> Result<Snapshot, Error> {
         self.ready().await?;
         Ok(self.client().recent_snapshot(LOCAL_READ_AGE).await?)
     }
 
-    /// A request for a revision below the result is refused as compacted. A small number still means the whole history,
-    /// but a real revision from before the first front is one of another cluster (E9).
+    /// Returns the oldest revision that may be read. If `wanted` is below the result, it must be refused as compacted.
+    ///
+    /// A small number such as 1 means the whole history, so only Compact refuses it. But a real revision from before
+    /// the first gateway began must come from another cluster, and is refused too (E9).
     pub async fn compacted(&self, present: &Snapshot, wanted: i64) -> Result<i64, txn::Error> {
         Ok(self.oldest(records::compacted(present.get(COMPACTED).await?), wanted))
     }
 
-    /// The same for a record of Compact that is read already.
+    /// Returns the oldest revision that may be read, like `compacted`, if the revision of the last Compact is known
+    /// already.
     pub fn oldest(&self, compacted: i64, wanted: i64) -> i64 {
         match self.origin() {
             Some(origin) if wanted >= revision::LEAST_REAL => origin.max(compacted),
@@ -173,8 +186,8 @@ impl Context {
         }
     }
 
-    /// The timestamp that shows the keys at a revision. No key was written before the first front began, so an older
-    /// revision is as good as that moment.
+    /// Returns the timestamp whose snapshot shows the keys at a revision. No key was written before the first gateway
+    /// began, so an older revision reads at that moment.
     pub async fn timestamp_of(&self, revision: i64) -> Result<Timestamp, Error> {
         Ok(revision::timestamp(revision.max(self.ready().await?)))
     }
@@ -184,7 +197,8 @@ impl Context {
         Some(ResponseHeader { cluster_id: cluster.0, member_id: store.0, revision, raft_term: TERM })
     }
 
-    /// Only for an answer that shows no key and no lease: other requests may have raised this revision since (E17).
+    /// Returns a header with the newest known revision. Use it only for a response that shows no key and no lease: at
+    /// this revision, the key or the lease may already have changed (E17).
     pub fn newest_header(&self) -> Option<ResponseHeader> {
         self.header(revision::of(self.client().newest_timestamp()))
     }

@@ -1,5 +1,8 @@
-//! The services Lock and Election (E12). Each caller puts a key below the name, and the oldest key wins. The recipes
-//! in etcd's clients use the same keys, so both kinds of callers exclude each other.
+//! etcd's services Lock and Election (E12).
+//!
+//! Each caller puts the key `name/lease`. These keys form a queue, and the key with the oldest create revision wins.
+//! The recipes in etcd's client libraries use the same keys, so their callers and the callers of these services exclude
+//! each other.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -28,36 +31,40 @@ use crate::view::Budget;
 use crate::watch::WatchStream;
 use crate::write;
 
-/// A caller without a lease gets one of so many seconds.
+/// The TTL in seconds of the lease that is granted to a caller who has none.
 const DEFAULT_TTL_S: i64 = 60;
 /// The pause after the cluster has not answered.
 const PAUSE: Duration = Duration::from_millis(250);
-/// Each answer here has at most two pairs.
+/// The requests of this file need no memory budget, because each response has at most two pairs.
 const NO_BUDGET: Budget<'static> = &|_| Ok(());
 
-/// A caller's key in the queue. Dropping it before its win deletes the key.
+/// A caller of Lock or Campaign whose key is in the queue. Dropping the candidate before it has won deletes the key.
 pub struct Candidate {
     front: Front,
     own: LeaderKey,
-    /// The revision of this call's put. A repeat of the call puts the key again, and so takes it over.
+    /// The revision of this call's put. If the client repeats the call, the new call puts the key again. The key's mod
+    /// revision then differs, and this call no longer deletes it.
     put_at: i64,
     /// The header of the Txn in which the key was the oldest one. Programs take its revision as a fencing token.
     won: Option<ResponseHeader>,
+    /// Whether the key stays when the candidate is dropped.
     keeps_key: bool,
     counted: Arc<()>,
 }
 
 impl Front {
-    /// The first step of `Lock.Lock` and `Election.Campaign`. `owner` is that of a new lease.
+    /// Puts the caller's key into the queue, which is the first step of `Lock.Lock` and `Election.Campaign`. If the
+    /// request has no lease, one is granted to the user `owner`.
     pub async fn enlist(&self, request: CampaignRequest, owner: Option<String>) -> Result<Candidate, Error> {
         let (sender, enlisted) = oneshot::channel();
         let front = self.clone();
-        // A task: the key must also go if the caller leaves during the put.
+        // The put runs in its own task, so that the key is deleted even if the caller leaves during the put.
         self.context.host().spawn(async move { drop(sender.send(Candidate::new(front, request, owner).await)) });
         enlisted.await.unwrap_or(Err(Error::Timeout))
     }
 
-    /// Waits until each caller has won, or its key has gone. A key that stays would block the lock.
+    /// Waits until each candidate has won, or its key is deleted. A server calls this before it stops, because an
+    /// abandoned key would block the lock.
     pub async fn settle(&self) {
         while Arc::strong_count(&self.context.candidates) > 1 {
             self.context.host().sleep(PAUSE).await;
@@ -89,7 +96,7 @@ impl Front {
         Ok(LeaderResponse { header: oldest.header, kv: Some(oldest.kvs.pop().ok_or(Error::NoneElected)?) })
     }
 
-    /// `Election.Observe`: the present leader, and then each new leader or value.
+    /// `Election.Observe`. Yields the present leader, and then each new leader or value.
     pub fn observe(&self, name: &[u8]) -> BoxStream<'static, Result<LeaderResponse, Error>> {
         let observer = Observer { front: self.clone(), name: copied(name), events: None, shown: KeyValue::default() };
         stream::try_unfold(observer, async |mut observer| {
@@ -108,7 +115,7 @@ impl Front {
         self.txn(write::request(compare, success), NO_BUDGET).await
     }
 
-    /// A wait goes on through an outage. Each other error ends it.
+    /// Pauses after a timeout, so that the caller can try again and outlast an outage. Returns any other error.
     async fn outlast(&self, error: Error) -> Result<(), Error> {
         if error != Error::Timeout {
             return Err(error);
@@ -138,11 +145,12 @@ impl Candidate {
         let put_at = revision(response.header);
         let is_first = found(&response, 2).is_some_and(|oldest| oldest.key == own.key);
         let won = if is_first { response.header } else { None };
-        // An earlier call may have won with this key.
+        // If the key is first and existed before this put, an earlier call may hold the lock with it. So never delete
+        // it.
         Ok(Self { keeps_key: is_first && own.rev < put_at, front, own, put_at, won, counted })
     }
 
-    /// The name of the lock or the election.
+    /// Returns the name of the lock or the election.
     pub fn name(&self) -> Bytes {
         self.own.name.clone()
     }
@@ -150,7 +158,7 @@ impl Candidate {
     /// Waits until all older keys have gone.
     ///
     /// # Errors
-    /// [`Error::SessionExpired`] if the own key goes first.
+    /// [`Error::SessionExpired`] if the caller's key is deleted first.
     pub async fn win(mut self) -> Result<CampaignResponse, Error> {
         while self.won.is_none() {
             match self.step().await {
@@ -163,7 +171,8 @@ impl Candidate {
         Ok(CampaignResponse { header, leader: Some(self.own.clone()) })
     }
 
-    /// The header at which the key has won. Otherwise waits for a change of the key, or of the one before it.
+    /// Returns the header of the Txn in which the key has won. If it has not won, waits for a change of this key or of
+    /// its predecessor in the queue, and returns `None`.
     async fn step(&self) -> Result<Option<ResponseHeader>, Error> {
         let Self { front, own, .. } = self;
         let before = RangeRequest { max_create_revision: own.rev - 1, ..queue(&own.name, SortOrder::Descend) };
@@ -176,7 +185,8 @@ impl Candidate {
         if stored.mod_revision == self.put_at {
             return Ok(response.header);
         }
-        // Another call has put the key last. It would delete the key when its caller leaves.
+        // Another call has put the key last, and would delete it when its caller leaves. Put the key again to prevent
+        // that.
         let again = Request::RequestPut(PutRequest { ignore_value: true, ..put(own) });
         let response = front.run(Some(exists(own)), [again]).await?;
         Ok(if response.succeeded { response.header } else { None })
@@ -204,21 +214,23 @@ impl Drop for Candidate {
     }
 }
 
+/// The state of one call of Observe.
 struct Observer {
     front: Front,
     name: Bytes,
-    /// Those of the leader's key, or without a leader those of the whole queue.
+    /// The watch of the leader's key, or of the whole queue while there is no leader.
     events: Option<Events>,
-    /// The last pair that was given out, without its value.
+    /// The last pair that was sent to the client, without its value.
     shown: KeyValue,
 }
 
 impl Observer {
     async fn step(&mut self) -> Result<Option<LeaderResponse>, Error> {
-        // With the revision at which the pair leads.
+        // Find the leader's pair, together with a revision at which it leads.
         let found = if let Some(mut events) = self.events.take() {
             let put = events.next().await?.filter(|event| event.r#type() == EventType::Put).and_then(|put| put.kv);
-            // The first key of an empty queue leads, and needs a watch of its own.
+            // A put of another key is the first key of an empty queue. It leads, so drop the watch of the queue, and
+            // let the next step watch that key.
             let is_same = put.as_ref().is_some_and(|put| put.create_revision == self.shown.create_revision);
             self.events = is_same.then_some(events);
             put.map(|put| (put.mod_revision, put))
@@ -239,7 +251,7 @@ impl Observer {
     }
 }
 
-/// The events of some keys behind a read.
+/// A watch of some keys, which starts right after the revision of a read.
 struct Events {
     stream: WatchStream,
     ready: VecDeque<Event>,
@@ -255,7 +267,7 @@ impl Events {
         Self { stream: front.watch(stream::iter(requests).boxed(), false), ready: VecDeque::new() }
     }
 
-    /// `None` if the history is gone. The caller then reads again.
+    /// Waits for the next event. Returns `None` if the history is compacted, and the caller must then read again.
     async fn next(&mut self) -> Result<Option<Event>, Error> {
         while self.ready.is_empty() {
             for answer in self.stream.next(&mut |_| true).await? {
@@ -270,7 +282,7 @@ impl Events {
     }
 }
 
-/// The oldest or the youngest key below a name.
+/// Builds the request for the oldest (ascending) or the youngest (descending) key in the queue of a name.
 fn queue(name: &[u8], order: SortOrder) -> RangeRequest {
     RangeRequest {
         key: [name, b"/"].concat().into(),
@@ -303,7 +315,7 @@ fn exists(own: &LeaderKey) -> Compare {
     Compare { key: own.key.clone(), target: CompareTarget::Create.into(), target_union, ..Default::default() }
 }
 
-/// The first pair that one operation of a Txn has read.
+/// Returns the first pair that the given operation of a Txn has read.
 fn found(response: &TxnResponse, operation: usize) -> Option<&KeyValue> {
     let Some(Response::ResponseRange(range)) = &response.responses.get(operation)?.response else { return None };
     range.kvs.first()

@@ -1,4 +1,4 @@
-//! etcd's errors. Clients compare their codes and texts, so those of etcd are exact.
+//! The errors of the etcd gateway. Clients compare codes and texts, so each error that etcd has is reproduced exactly.
 
 use observe::metrics::etcd::EtcdFailure;
 use types::RequestError;
@@ -53,25 +53,27 @@ pub enum Error {
     NoneElected,
     #[error("\"leader\" field must be provided")]
     LeaderMissing,
-    /// The code makes clients try their other endpoints.
+    /// The cluster is a standby: a read-only copy of another one. The gRPC code `UNAVAILABLE` makes clients try their
+    /// other endpoints.
     #[error("raftyard: this cluster is a standby, and its etcd port serves no keys: use the primary cluster")]
     Standby,
-    /// About a user, a role or a login. The port has these texts.
+    /// An error about a user, a role or a login. The code of the etcd port in `services` supplies etcd's code and text.
     #[error("{text}")]
     Auth { grpc_code: i32, text: &'static str },
     /// The request is wrong in a way for which etcd has no text.
     #[error("raftyard: {0}")]
     Invalid(String),
-    /// The user has its share of a bound (J19), or a prefix has used its quota (J21). Other users are served.
+    /// The user has used up its share of a server's limit (J19), or a key prefix has used up its quota (J21). Other
+    /// users are still served.
     #[error("raftyard: {0}")]
     Exhausted(String),
-    /// etcd would serve the request.
+    /// etcd would serve the request, but this gateway does not support it.
     #[error("raftyard: {0}")]
     Unserved(String),
 }
 
 impl Error {
-    /// The status code of gRPC.
+    /// Returns the gRPC status code.
     pub const fn grpc_code(&self) -> i32 {
         match self {
             Self::SessionExpired | Self::NotElected | Self::NoneElected | Self::LeaderMissing => 2,
@@ -88,7 +90,7 @@ impl Error {
         }
     }
 
-    /// The label in the metric of failures.
+    /// Returns the label under which the metric of failures counts this error.
     pub const fn label(&self) -> EtcdFailure {
         match self {
             Self::Compacted => EtcdFailure::Compacted,
@@ -98,7 +100,7 @@ impl Error {
         }
     }
 
-    /// The meaning of a refusal by one of the server's bounds.
+    /// Converts a refusal by one of the server's limits, such as its memory budget, into etcd's error.
     pub fn of_bound(refusal: RequestError) -> Self {
         if let RequestError::Invalid { reason } = refusal { Self::Invalid(reason) } else { Self::TooManyRequests }
     }
@@ -113,14 +115,14 @@ impl From<txn::Error> for Error {
             txn::Error::Request(RequestError::Invalid { reason }) | txn::Error::Aborted { reason } => {
                 Self::Invalid(reason)
             }
-            // A timeout would leave the outcome open.
+            // A conflict has certainly written nothing. `Timeout` would tell the client that the outcome is unknown.
             txn::Error::Conflict { .. } => Self::TooManyRequests,
             _ => Self::Timeout,
         }
     }
 }
 
-/// Why one run of a request has stopped. The request decides whether it runs again.
+/// Why one try of a request has stopped. It keeps the transaction's error, so that the caller can retry a conflict.
 #[derive(Debug)]
 pub(crate) enum Stop {
     Refused(Error),

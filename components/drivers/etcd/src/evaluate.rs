@@ -1,4 +1,7 @@
-//! The evaluator of etcd's Txn. It runs at the leader as a stored procedure, or at the gateway in a transaction (E5).
+//! Evaluates etcd's Txn: first its compares, and then the operations of the chosen branch (E5).
+//!
+//! The same code runs in two places: at a region's leader as a stored procedure, or at the etcd gateway (the *front*)
+//! in a transaction. The Txn's revision is not known before the commit, so the response has placeholders until then.
 
 use std::cmp::Ordering;
 
@@ -21,21 +24,23 @@ use crate::records::{self, OWN};
 use crate::view::{Room, View};
 use crate::{check, range};
 
-/// Takes a `TxnRequest`, and gives a `TxnResponse` that lacks its own revision. Each server runs it, also without the
-/// port.
+/// The stored procedure for a Txn. It takes a `TxnRequest`, and returns a `TxnResponse` with placeholders for its own
+/// revision. Each server must have it, even one without an etcd port, because any server may lead the region.
 pub const TXN: Procedure = Procedure { number: 4, passes_full_disk: false, run: procedure::<true> };
-/// The same without a look at the records of leases. Its caller has tickets for the leased puts (X16).
+/// A variant of [`TXN`] that neither reads nor writes the records of leases. The caller has already listed the keys of
+/// the leased puts under their leases (X16).
 pub const TXN_APART: Procedure = Procedure { number: 7, passes_full_disk: false, run: procedure::<false> };
 
-/// Until the commit, the revision of the operations before a Txn's first write.
+/// The placeholder for the revision of the operations before a Txn's first write. It becomes the Txn's revision - 1, or
+/// the revision of the snapshot if the Txn writes nothing.
 const BEFORE_OWN: i64 = OWN - 1;
-/// A Txn that needs more memory at the leader runs at its front, which has a budget.
+/// The most memory of a Txn at the leader. A Txn that needs more runs at its gateway, which has a memory budget.
 const MAX_PROCEDURE_BYTES: usize = 4 << 20;
 
 fn procedure<'a, const KEEPS_LISTS: bool>(leases: &'a Leases, txn: &'a Transaction, argument: Bytes) -> Answering<'a> {
     let answer = async move {
         let request = TxnRequest::decode(argument).map_err(|error| Error::Invalid(error.to_string()))?;
-        // The number of operations is a setting of the front.
+        // The limit on the number of operations is a setting of the gateway, which has checked it.
         check::txn(&request, usize::MAX)?;
         let no_more = |_| Err(RequestError::ServerIsBusy { reason: "the Txn is too large for a group" });
         let room = &mut Room::with(MAX_PROCEDURE_BYTES, &no_more);
@@ -45,7 +50,8 @@ fn procedure<'a, const KEEPS_LISTS: bool>(leases: &'a Leases, txn: &'a Transacti
     Box::pin(async { answer.await.map_err(|error| txn::Error::Aborted { reason: error.to_string() }) })
 }
 
-/// Gives the answer for [`fill_in`], and whether the Txn has written. Only a front can read old revisions.
+/// Evaluates a Txn. Returns the response, which still needs [`fill_in`], and whether the Txn has written. `front` is
+/// `None` at a region's leader, which cannot read old revisions.
 pub(crate) async fn evaluate(
     front: Option<&Context>,
     leases: &Leases,
@@ -73,7 +79,7 @@ struct Plan<'a> {
 /// One run of a Txn.
 struct Run<'a, 'b> {
     front: Option<&'a Context>,
-    /// Whether a write changes the records of its key's leases too.
+    /// Whether a write also updates the records that list its key under a lease.
     keeps_lists: bool,
     txn: &'a Transaction,
     view: View,
@@ -84,7 +90,8 @@ impl Run<'_, '_> {
     fn plan<'a: 'b, 'b>(&'b mut self, request: &'a TxnRequest) -> BoxFuture<'b, Result<Plan<'a>, Stop>> {
         Box::pin(async move {
             let single = request.compare.iter().filter(|compare| compare.range_end.is_empty());
-            // At a front each read is a round trip. As a rule the compares hold, or the other branch reads their keys.
+            // At a gateway each read is a round trip, so fetch the keys of the success branch together with those of
+            // the compares. Usually the compares hold, or the other branch reads only the compared keys.
             let likely: &[RequestOp] = if self.front.is_some() { &request.success } else { &[] };
             let likely = likely.iter().filter_map(single_key);
             self.prefetch(single.map(|compare| &compare.key).chain(likely).cloned().collect()).await?;
@@ -108,7 +115,7 @@ impl Run<'_, '_> {
         self.view.prefetch(keys, self.room).await
     }
 
-    /// A compare of a range must hold for each of its keys.
+    /// Returns whether a compare holds. A compare of a range must hold for each of its keys.
     async fn compare(&mut self, compare: &Compare) -> Result<bool, Stop> {
         if compare.range_end.is_empty() {
             return Ok(holds(compare, self.view.get(&compare.key, self.room).await?.as_ref()));
@@ -147,7 +154,7 @@ impl Run<'_, '_> {
         })
     }
 
-    /// As in etcd, the header of an operation has only the revision.
+    /// Returns the header of one operation. As in etcd, it has only the revision.
     fn header(&self) -> Option<ResponseHeader> {
         Some(ResponseHeader { revision: if self.view.has_writes() { OWN } else { BEFORE_OWN }, ..Default::default() })
     }
@@ -185,7 +192,8 @@ impl Run<'_, '_> {
         } else {
             let mut pages = self.view.pages(&records::client_range(&request.key, &request.range_end), false);
             while let Some(pairs) = self.view.next(&mut pages, usize::MAX, false).await? {
-                // Also without `prev_kv`: each server with watches will hold these values, as one revision.
+                // Charge the values even without `prev_kv`. Each server that watches these keys will hold them all in
+                // memory, as the events of one revision.
                 self.room.take(pairs.iter().map(records::weight).sum())?;
                 found.extend(pairs);
             }
@@ -203,6 +211,7 @@ impl Run<'_, '_> {
         })
     }
 
+    /// Detaches overwritten or deleted keys from their leases.
     async fn unlease(&self, old: &[KeyValue]) -> Result<(), txn::Error> {
         let leased = old.iter().filter(|old| old.lease != 0 && self.keeps_lists);
         let leased = Vec::from_iter(leased.map(|old| records::stored_key(&old.key)));
@@ -210,7 +219,7 @@ impl Run<'_, '_> {
     }
 }
 
-/// The key of an operation that reads one key at the present revision.
+/// Returns the key of an operation, if the operation reads exactly one key at the present revision.
 fn single_key(operation: &RequestOp) -> Option<&Bytes> {
     match operation.request.as_ref()? {
         Request::RequestRange(range) if range.range_end.is_empty() && range.revision <= 0 => Some(&range.key),
@@ -220,8 +229,8 @@ fn single_key(operation: &RequestOp) -> Option<&Bytes> {
     }
 }
 
-/// An absent key has zero in each number, and no value to compare. An operand of another target counts as zero, as in
-/// etcd.
+/// Returns whether a compare holds for one key. As in etcd, an absent key has zero in each number, and fails each
+/// compare of its value. An operand that does not fit the compare's target counts as zero.
 fn holds(compare: &Compare, pair: Option<&KeyValue>) -> bool {
     let absent = KeyValue::default();
     let found = pair.unwrap_or(&absent);
@@ -248,7 +257,8 @@ fn holds(compare: &Compare, pair: Option<&KeyValue>) -> bool {
     }
 }
 
-/// Writes the revisions into an answer, which were not known before the commit (E3).
+/// Replaces the placeholders in a response with the revisions, which were not known before the commit (E3). `own` is
+/// the Txn's revision, and `before` that of the operations before its first write.
 pub(crate) fn fill_in(response: &mut TxnResponse, before: i64, own: i64) {
     for response in response.responses.iter_mut().filter_map(|operation| operation.response.as_mut()) {
         let (header, pairs) = match response {

@@ -1,4 +1,8 @@
-//! The etcd gateway, called a front: one method for each call of etcd's API.
+//! The etcd gateway, called a *front*: one method for each call of etcd's API.
+//!
+//! Before a gateway serves, it *adopts* the stored keys: it checks that their revisions come from this cluster, and
+//! resets the leases and the history if they were copied from another one. It then runs two background jobs. The
+//! *reaper* revokes expired leases, and another job advances the GC safe point of etcd's keys after a Compact.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -37,15 +41,16 @@ use crate::{adoption, check, compact, leases, range, records, revision, write};
 const PAUSE: Duration = Duration::from_millis(200);
 /// The pause after a failed write to the list of members.
 const ANNOUNCEMENT_PAUSE: Duration = Duration::from_secs(5);
-/// A local read of one key then takes a value of any age. A replica that only lags has asked the leader by then.
+/// After this time, a serializable read of one key stops waiting for a quorum, and returns the local value of any age.
+/// The time is long enough for a replica that only lags to ask its leader.
 const QUORUM_PATIENCE: Duration = Duration::from_secs(2);
-/// Watches that stand still for so long are a problem of health.
+/// The health report names a problem when the watches have made no progress for this time.
 const MAX_WATCH_DELAY: Duration = Duration::from_secs(15);
 
 /// Serves etcd's API from a transactional cluster. Cheap to clone; its tasks end with the last clone.
 ///
-/// Each call may fail with [`Error::Timeout`], with [`Error::NoLeader`] before the front has reached the cluster once,
-/// and with the errors that etcd has for the call. A [`Budget`] bounds the memory of an answer.
+/// Each call may fail with [`Error::Timeout`], with [`Error::NoLeader`] before the gateway has reached the cluster
+/// once, and with the errors that etcd has for the call. A [`Budget`] bounds the memory of a response.
 #[derive(Clone)]
 pub struct Front {
     pub(crate) context: Arc<Context>,
@@ -56,7 +61,7 @@ pub struct Front {
     _running: Arc<Running>,
 }
 
-/// Ends the front's tasks when it is dropped.
+/// Ends the gateway's tasks when it is dropped.
 struct Running {
     hub: Arc<Hub>,
     _adoption: oneshot::Sender<()>,
@@ -68,16 +73,18 @@ impl Drop for Running {
     }
 }
 
+/// The state of the gateway's background tasks, for the health report.
 #[derive(Default)]
 struct Startup {
     /// Why the last step of the adoption has failed.
     failure: Mutex<Option<String>>,
     reaper: OnceLock<Reaper>,
+    /// Why the GC safe point of etcd's keys does not advance, after several failures in a row.
     history_failure: Mutex<Option<Error>>,
 }
 
 impl Front {
-    /// Starts a front. Its requests wait until it has adopted the stored keys (E9).
+    /// Starts a gateway. Its requests wait until it has adopted the stored keys (E9).
     pub fn start(
         client: &Client,
         config: Config,
@@ -94,7 +101,8 @@ impl Front {
             let start = Arc::clone(&start);
             async move {
                 let origin = adopt(&context, &start, &logger).await;
-                // One try only: on full disks this write fails, and clients must still be able to delete.
+                // Try only once to join the member list before serving. On full disks this write fails, and clients
+                // must still be able to delete keys.
                 let mut announced = adoption::announce(&context).await;
                 start.reaper.get_or_init(|| context.leases.start_reaper(lease_metrics, &logger));
                 info!(logger, "store serves etcd's clients"; "url" => &context.config.url);
@@ -122,38 +130,41 @@ impl Front {
         }
     }
 
-    /// The same front. The watches of its locks and elections count in the share of a user (J19).
+    /// Returns a handle to the same gateway, whose watches count against the limit of the given user. Lock and Election
+    /// calls need this for their internal watches (J19).
     #[must_use]
     pub fn for_user(&self, rights: &Rights) -> Self {
         Self { user: rights.limited_user().cloned(), ..self.clone() }
     }
 
-    /// Who holds the watches.
+    /// Returns how many watches each user has at this gateway.
     pub fn watchers(&self) -> &Shares {
         &self.hub.watchers
     }
 
-    /// How many leases of the cluster each owner has. Those from a time without rights have an empty owner.
+    /// Returns how many leases each user has in the cluster. Leases that were granted while authentication was off
+    /// count under the empty name.
     pub async fn count_leases(&self) -> Result<BTreeMap<Bytes, usize>, Error> {
         leases::count(&self.context).await
     }
 
-    /// The front's identity and bounds.
+    /// Returns the gateway's identity and limits.
     pub fn config(&self) -> &Config {
         &self.context.config
     }
 
-    /// The front's metrics. The caller counts the durations and the failures of single requests.
+    /// Returns the gateway's metrics. The caller counts the durations and the failures of single requests.
     pub fn metrics(&self) -> &EtcdMetrics {
         &self.context.metrics
     }
 
-    /// Whether the cluster was a standby at the last question. The front then serves no keys (M10).
+    /// Returns whether the cluster was a standby (a read-only copy of another cluster) when the gateway last asked. The
+    /// gateway then serves no keys (M10).
     pub fn is_standby(&self) -> bool {
         self.context.client().is_standby()
     }
 
-    /// A sentence about what is stuck, for the cluster's health.
+    /// Returns a sentence about what is stuck, if anything is, for the cluster's health report.
     pub fn trouble(&self) -> Option<String> {
         if self.is_standby() {
             return None;
@@ -168,7 +179,7 @@ impl Front {
         self.start.history_failure.lock().as_ref().map(|error| format!("a Compact frees no space: {error}"))
     }
 
-    /// Why leases stay after their time, if they do.
+    /// Returns why expired leases are not revoked in time, if that is the case.
     pub fn lease_trouble(&self) -> Option<String> {
         self.start.reaper.get()?.trouble()
     }
@@ -176,7 +187,8 @@ impl Front {
     /// `KV.Range`.
     pub async fn range(&self, request: RangeRequest, budget: Budget<'_>) -> Result<RangeResponse, Error> {
         check::range(&request)?;
-        // Only a new timestamp can prove that a revision lies in the future.
+        // A request with a revision is never local here: only a new timestamp can prove that the revision lies in the
+        // future.
         let is_local = self.config().has_local_reads && request.serializable && request.revision <= 0;
         let mut current = pin!(async {
             let present = if is_local { self.context.recent().await? } else { self.context.present().await? };
@@ -219,6 +231,7 @@ impl Front {
         }
     }
 
+    /// Runs one operation as a Txn without compares.
     async fn alone(
         &self,
         request: Request,
@@ -233,7 +246,7 @@ impl Front {
         write::txn(&self.context, &request, &mut Room::new(budget)).await
     }
 
-    /// Whether a Txn has an operation for more than one key.
+    /// Returns whether a Txn has an operation for more than one key.
     pub fn has_range(request: &TxnRequest) -> bool {
         check::has_range(request)
     }
@@ -255,8 +268,8 @@ impl Front {
         leases::grant(&self.context, request, owner.unwrap_or_default().as_bytes()).await
     }
 
-    /// Whether a user who is not root may renew a lease, revoke it, and attach keys to it (J15). `None` if there is no
-    /// such lease.
+    /// Returns whether a user who is not root may keep a lease alive, revoke it, and attach keys to it (J15). Returns
+    /// `None` if there is no such lease.
     pub async fn may_use_lease(&self, id: i64, rights: &Rights) -> Result<Option<bool>, Error> {
         leases::may_use(&self.context, id, rights).await
     }
@@ -280,34 +293,35 @@ impl Front {
         leases::time_to_live(&self.context, request, &mut Room::new(budget)).await
     }
 
-    /// `Lease.LeaseLeases`: those of one owner, or all.
+    /// `Lease.LeaseLeases`. Lists the leases that the user `owner` has granted, or all leases for `None`.
     pub async fn leases(&self, owner: Option<&str>, budget: Budget<'_>) -> Result<LeaseLeasesResponse, Error> {
         leases::list(&self.context, owner, &mut Room::new(budget)).await
     }
 
-    /// `Maintenance.Snapshot`: gives the parts of the file to `out`. They are a whole file only after a success.
+    /// `Maintenance.Snapshot`. Sends the file to `out` in parts, which form a whole file only if the call succeeds.
     pub async fn snapshot(&self, policy: &Policy, out: mpsc::Sender<SnapshotResponse>) -> Result<(), Error> {
         self.saver.save(&self.context, policy, out).await
     }
 
-    /// `Cluster.MemberList`: each store that has run a front. The caller removes the stores that have left the cluster.
+    /// `Cluster.MemberList`. Lists each store that has run a gateway. The caller removes the stores that have left the
+    /// cluster.
     pub async fn members(&self) -> Result<Vec<Member>, Error> {
         let stores = adoption::members(&self.context.present().await?).await?;
         Ok(stores.into_iter().map(|(store, url)| member(store, url)).collect())
     }
 
-    /// The front's own entry in that list.
+    /// Returns this gateway's own entry in the member list.
     pub fn member(&self) -> Member {
         member(self.config().store, self.config().url.clone())
     }
 
-    /// A header with the newest revision that the front knows.
+    /// Returns a response header with the newest revision that the gateway knows.
     pub fn header(&self) -> Option<ResponseHeader> {
         self.context.newest_header()
     }
 
-    /// Asks the cluster for its role and its present revision. The same question brings start timestamps for the next
-    /// writes (N7).
+    /// Asks the coordinator for the present revision, and whether the cluster is a primary or a standby. Also
+    /// prefetches start timestamps, which saves the next writes a round trip (N7).
     pub async fn sync(&self) -> Result<(), Error> {
         let client = self.context.client();
         if client.is_standby() {
@@ -324,12 +338,13 @@ fn member(store: StoreId, url: String) -> Member {
     Member { id: store.0, name, peer_ur_ls: vec![url.clone()], client_ur_ls: vec![url], is_learner: false }
 }
 
+/// Repeats the steps of the adoption until it is complete. Returns the revision at which the first gateway began.
 async fn adopt(context: &Context, start: &Startup, logger: &Logger) -> i64 {
     loop {
         let cause = match adoption::step(context).await {
             Ok(Some(origin)) => return origin,
             Ok(None) => continue,
-            // Only a person can end this.
+            // An operator must fix this cause, so log it, but only once.
             Err(txn::Error::Aborted { reason }) => {
                 if start.failure.lock().as_ref() != Some(&reason) {
                     warn!(logger, "the etcd port does not serve yet"; "cause" => &reason);

@@ -1,5 +1,6 @@
-//! Commands (calls of stored procedures) run inside the layer, where a panic stops the store (T6). So no command may
-//! panic, or fail its group.
+//! A fuzz test of the stored procedures. A *command* is a call of one, and a region's leader commits several commands
+//! as a *group*. Commands run inside the store, where a panic stops the whole store (T6). So no command may panic, or
+//! make its group fail, whatever its input is.
 
 use bytes::Bytes;
 use futures::channel::oneshot;

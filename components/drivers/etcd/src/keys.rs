@@ -1,4 +1,4 @@
-//! The keys of the etcd port, for a tool that runs no etcd gateway.
+//! Lets a tool such as `raftyard ctl` read and write the keys of the etcd port, without running an etcd gateway.
 
 use std::sync::Arc;
 
@@ -16,20 +16,21 @@ use crate::error::Error;
 use crate::view::Room;
 use crate::{check, records, write};
 
-/// The largest write, unless a setting says otherwise. etcd has the same.
+/// The default size limit of a write request. etcd has the same default.
 pub const MAX_REQUEST_BYTES: usize = 1536 << 10;
 
-/// Writes as a front does, so each write has a revision of its own, and takes the key off its lease.
+/// Writes keys as a gateway does. So each write has a revision of its own, and detaches the key from its lease.
 #[derive(Clone)]
 pub struct Writer(Arc<Context>);
 
 impl Writer {
-    /// A writer with the cluster and the timeout of a client.
+    /// Creates a writer that uses the connection and the timeout of `client`.
     pub fn new(client: &Client, cluster: ClusterId) -> Self {
         let config =
             Config { cluster, max_request_bytes: MAX_REQUEST_BYTES, max_txn_operations: 1, ..Config::default() };
         let metrics = EtcdMetrics::new(&Registry::new(), config.store);
-        // Only reads of old revisions need the true origin.
+        // The origin is the revision at which the first gateway began. Only reads of old revisions need it, so 0 will
+        // do.
         let (ready, origin) = oneshot::channel();
         let _ = ready.send(0);
         Self(Arc::new(Context::new(client, config, metrics, origin)))
@@ -46,7 +47,7 @@ impl Writer {
 
     /// Deletes the keys of a range, in one revision.
     pub async fn delete_range(&self, keys: KeyRange) -> Result<(), Error> {
-        // No key lies below a zero byte, and as an end it would mean "no end".
+        // A range that ends at a zero byte has no keys. In etcd's request, that end would mean "up to the last key".
         if keys.end[..] == [0] {
             return Ok(());
         }
@@ -59,16 +60,16 @@ impl Writer {
     }
 }
 
-/// A stored pair, as etcd's clients see it.
+/// Converts a stored pair into the key and the value that etcd's clients see.
 pub fn client_pair((key, value): (Bytes, Bytes)) -> (Bytes, Bytes) {
     let pair = records::decode(Versioned { key, value, commit: Timestamp::ZERO });
     (pair.key, pair.value)
 }
 
-/// The stored pair of a new key.
+/// Converts a client's key and value into the stored pair of a new key.
 ///
 /// # Errors
-/// For a pair that the port would refuse, or that is a stored one already.
+/// Fails for a pair that the etcd port would refuse, or that has the stored form already.
 pub fn stored_pair((key, value): (Bytes, Bytes)) -> Result<(Bytes, Bytes), Error> {
     let has_numbers = key.starts_with(records::PREFIX) && records::decode_numbers::<1>(&value).is_some();
     if has_numbers || mvcc::seals::has_revision(&key, &value) {

@@ -1,4 +1,4 @@
-//! etcd's leases are the key leases of `txn` (E9).
+//! etcd's Lease service, on top of the key leases of `txn` (E9). The *owner* of a lease is the user who has granted it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,12 +21,13 @@ use crate::records::{KEYS, LEASES};
 use crate::revision;
 use crate::view::Room;
 
-/// A shorter time to live is raised to this one, as in an etcd with its default settings.
+/// The least TTL in seconds. A shorter one is raised to it, as in an etcd with its default settings.
 pub const MIN_TTL_S: i64 = 2;
-/// The most keys that an answer about a lease names.
+/// The most keys that a response of TimeToLive lists.
 const MAX_LISTED_KEYS: usize = 100_000;
-/// The revoke of a user's leases reads so many at a time, and revokes so many at a time.
+/// The most leases that `revoke_all` reads at a time.
 const PAGE_LEASES: usize = 1024;
+/// The most leases that `revoke_all` revokes at a time.
 const REVOKES: usize = 32;
 
 pub async fn grant(context: &Context, request: LeaseGrantRequest, owner: &[u8]) -> Result<LeaseGrantResponse, Error> {
@@ -35,7 +36,7 @@ pub async fn grant(context: &Context, request: LeaseGrantRequest, owner: &[u8]) 
         Some(Duration::from_secs(ttl as u64)).filter(|time| *time <= MAX_LEASE_TTL).ok_or(Error::LeaseTooLong)?;
     context.ready().await?;
     loop {
-        // A revision is new, and survives the numbers of JavaScript (E2).
+        // A new revision makes a good id: it is unique, and small enough that JavaScript does not round it (E2).
         let id = if request.id == 0 { revision::of(context.client().timestamp().await?) } else { request.id };
         match context.leases.grant_to(LeaseId(id as u64), time, owner).await {
             Ok(at) => return Ok(LeaseGrantResponse { header: context.header(revision::of(at)), id, ttl }),
@@ -53,10 +54,11 @@ pub async fn revoke(context: &Context, id: i64) -> Result<LeaseRevokeResponse, E
 }
 
 pub async fn keep_alive(context: &Context, id: i64) -> Result<LeaseKeepAliveResponse, Error> {
-    // Before the renewal: a later timestamp may lie above a revoke. A renewal on credit takes none of its own.
+    // Take the header's timestamp before the keep-alive, because the lease might be revoked at a later one. A
+    // keep-alive that the leader answers from memory has no timestamp of its own.
     let before = context.present().await?.timestamp();
     let (ttl, at) = match context.leases.keep_alive(LeaseId(id as u64)).await {
-        // The lease may have ended after the first timestamp.
+        // The header must show the lease as ended, and it may have ended after `before`. So take a new timestamp.
         Err(txn::Error::LeaseEnded { .. }) => (Duration::ZERO, context.client().timestamp().await?),
         result => (result?, before),
     };
@@ -112,7 +114,7 @@ pub async fn count(context: &Context) -> Result<BTreeMap<Bytes, usize>, Error> {
         for (_, owner) in page {
             match counts.get_mut(&owner) {
                 Some(count) => *count += 1,
-                // A slice would keep its page in memory.
+                // Copy the name, because a slice would keep its whole page in memory.
                 None => drop(counts.insert(copied(&owner), 1)),
             }
         }
@@ -124,9 +126,9 @@ pub async fn count(context: &Context) -> Result<BTreeMap<Bytes, usize>, Error> {
 /// Revokes the leases that a user has granted at the etcd port, with their keys. Returns their number.
 ///
 /// # Errors
-/// Those of a transaction. The call may be repeated.
+/// Fails with the errors of a transaction. The call may then be repeated.
 pub async fn revoke_all(client: &Client, cluster: ClusterId, user: &str) -> Result<u64, txn::Error> {
-    // Watches take the commit timestamp for a revision (E2).
+    // Each revoke needs a unique commit timestamp, because watches use it as the revision (E1, E2).
     let leases = &Leases::new(&client.with_unique_commits(), cluster, LEASES);
     let mut rest = leases.records().all_living();
     let mut count = 0;
@@ -143,6 +145,8 @@ pub async fn revoke_all(client: &Client, cluster: ClusterId, user: &str) -> Resu
     }
 }
 
+/// Returns whether a user may use a lease, or `None` if there is no such lease (J15). The owner may. Another user must
+/// have the right to write all its keys, and may use a lease without keys only if it has no owner.
 pub async fn may_use(context: &Context, id: i64, rights: &Rights) -> Result<Option<bool>, Error> {
     let lease = LeaseId(id as u64);
     let records = context.leases.records();
@@ -151,7 +155,8 @@ pub async fn may_use(context: &Context, id: i64, rights: &Rights) -> Result<Opti
     if rights.user().is_some_and(|user| owner[..] == *user.as_bytes()) {
         return Ok(Some(true));
     }
-    // Not by the list alone: a stale entry would open an empty lease to each user who may write that key.
+    // Visit only the keys that are really attached. The lease's list may have stale entries, and such an entry would
+    // open an empty lease to each user who may write that key.
     let mut has_keys = false;
     let may_write = |key: Bytes| {
         has_keys = true;

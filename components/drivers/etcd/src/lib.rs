@@ -1,12 +1,20 @@
-//! The etcd gateway: etcd's keys, watches and leases, as futures over transactions.
+//! The etcd gateway: serves etcd's keys, watches and leases, as futures over transactions.
 //!
-//! A [`Front`] answers etcd's requests from the keys below [`PREFIX`]. Each server with an etcd port has one, and the
-//! fronts of a cluster share nothing but those keys. `docs/internals/design/etcd.md` has the rules E1 to E20.
+//! etcd is one raft group with one revision counter, and its clients rely on that order. Here the keys lie in many
+//! regions. So the gateway turns each request into a transaction, and derives the revision from its commit timestamp.
+//! For example, a Put of `foo` writes the key `etcd/k/foo`, and the commit timestamp becomes the key's mod revision. A
+//! Range at that revision is a snapshot read at that timestamp. If two writes could share a revision, etcd's mutex
+//! could have two owners, and a resumed watch could miss an event.
+//!
+//! The code calls a gateway a *front*. A [`Front`] answers etcd's requests from the keys below [`PREFIX`]. Each server
+//! with an etcd port has one, and the gateways of a cluster share nothing but those keys.
+//! `docs/internals/design/etcd.md` and `docs/internals/design/etcd-watches.md` have the rules E1 to E20.
 //!
 //! Invariants:
-//! - A revision is a timestamp of the oracle in another form, and no two writes share one (E1, E2).
+//! - A revision is a timestamp of the TSO in another form, and no two writes share one (E1, E2).
 //! - A write with an unknown outcome is never repeated (E5).
-//! - A watch gets each event once and in order, or is cancelled. No answer about progress passes an event (E6, E7).
+//! - A watch gets each event once and in order, or is cancelled. A progress notification never overtakes an event (E6,
+//!   E7).
 //!
 //! This crate must never know a socket, read a clock or start a thread, so the simulator runs it as it is.
 //!

@@ -1,4 +1,7 @@
-//! Range: limits, filters, sorts and the count (E4), and old revisions (E8).
+//! etcd's Range request: limits, filters, sorting and the count (E4), and reads at old revisions (E8).
+//!
+//! This code runs at the etcd gateway (the *front*), or inside a Txn at a region's leader. A `Room` accounts for the
+//! memory of the request.
 
 use std::cmp::Ordering;
 
@@ -12,10 +15,11 @@ use crate::error::{Error, Stop};
 use crate::view::{Room, View};
 use crate::{records, revision};
 
-/// The most lists in pages whose counts a front remembers.
+/// The most counts that a gateway caches for paginated lists.
 const MAX_COUNTS: usize = 256;
 
-/// Answers without a header. `present` is the view at the request's own timestamp.
+/// Executes a Range, and returns the response without its header. `present` is the view at the request's own timestamp.
+/// `front` is `None` at a region's leader, which cannot read old revisions.
 pub async fn range(
     front: Option<&Context>,
     present: &mut View,
@@ -72,7 +76,8 @@ async fn read(
         _ => None,
     };
     answer.count = match remembered {
-        // Go's client sends each page to the next front.
+        // Subtract the keys between the cached range's start and ours. The previous page may have come from another
+        // gateway, because etcd's Go client sends each request to the next endpoint.
         Some((from, count)) => count - view.count(view.pages(&KeyRange::new(from, keys.start.clone()), false)).await?,
         None => answer.count + view.count(pages).await?,
     };
@@ -80,7 +85,7 @@ async fn read(
     let response = answer.finish();
     if let (Some((context, at)), Some(last), true) = (plain, response.kvs.last(), is_prefix && response.more) {
         let mut counts = context.counts.lock();
-        // A copy: the request's bytes may be a part of a large buffer.
+        // Copy the end: the request's bytes may be a slice that keeps a large buffer in memory.
         let rest = KeyRange::new(successor(&last.key), Bytes::copy_from_slice(&keys.end));
         counts.push_front((at, rest, response.count - response.kvs.len() as i64));
         counts.truncate(MAX_COUNTS);
@@ -88,14 +93,15 @@ async fn read(
     Ok(response)
 }
 
-/// The answer for a single key.
+/// Returns the response for a single key, whose pair was read already.
 pub fn of_key(request: &RangeRequest, pair: Option<KeyValue>, room: &mut Room<'_>) -> Result<RangeResponse, Error> {
     let mut answer = Answer::new(request, room);
     answer.add(pair.into_iter().collect())?;
     Ok(answer.finish())
 }
 
-/// The remembered count of the smallest range that ends like `keys` and encloses them, with that range's start.
+/// Finds the smallest range with a cached count that encloses `keys`, and has the same end. Returns its start and its
+/// count.
 fn nearest_count(context: &Context, at: Timestamp, keys: &KeyRange) -> Option<(Bytes, i64)> {
     let counts = context.counts.lock();
     let fitting =
@@ -103,14 +109,14 @@ fn nearest_count(context: &Context, at: Timestamp, keys: &KeyRange) -> Option<(B
     fitting.map(|(_, rest, count)| (rest.start.clone(), *count)).max()
 }
 
-/// An answer that grows by pages.
+/// A response that is being built, page by page.
 struct Answer<'a, 'b> {
     request: &'a RangeRequest,
     room: &'a mut Room<'b>,
-    /// What the room held before this answer.
+    /// The memory that the request used before this response.
     used_before: usize,
     is_filtered: bool,
-    /// One more pair than the limit, which shows whether more follow.
+    /// The most pairs to keep. That is one more than the limit, and the extra pair shows whether more keys follow.
     kept: usize,
     pairs: Vec<KeyValue>,
     count: i64,
@@ -140,13 +146,14 @@ impl<'a, 'b> Answer<'a, 'b> {
         }
     }
 
-    /// Whether the first pairs of the walk are the answer. With a target and without an order, etcd sorts only those.
+    /// Returns whether the response consists of the first pairs of the scan, so that the scan can stop at the limit.
+    /// With a sort target but no sort order, etcd too sorts only those first pairs.
     fn takes_first(&self) -> bool {
         self.request.sort_target() == SortTarget::Key
             || self.request.sort_order() == SortOrder::None && !self.is_filtered
     }
 
-    /// How many more pairs to read.
+    /// Returns how many more pairs must be read.
     fn missing(&self) -> usize {
         match self.kept.saturating_sub(self.pairs.len()) {
             0 if self.takes_first() || self.request.count_only => 0,
@@ -163,7 +170,7 @@ impl<'a, 'b> Answer<'a, 'b> {
             is_between(pair.mod_revision, request.min_mod_revision, request.max_mod_revision)
                 && is_between(pair.create_revision, request.min_create_revision, request.max_create_revision)
         });
-        // A pair shares the memory of its whole page, unless it is copied.
+        // A pair is a slice that keeps its whole page in memory. So copy it if most of the page will be dropped.
         let is_sparse = self.is_filtered || request.keys_only || !self.takes_first();
         if is_sparse {
             for pair in &mut pairs {
@@ -184,7 +191,7 @@ impl<'a, 'b> Answer<'a, 'b> {
         Ok(())
     }
 
-    /// Equal pairs stay in the order of their keys.
+    /// Sorts the pairs by the request's target. Equal pairs stay in the order of their keys.
     fn sort(&mut self) {
         let order: fn(&KeyValue, &KeyValue) -> Ordering = match self.request.sort_target() {
             SortTarget::Key => return,
@@ -208,7 +215,8 @@ impl<'a, 'b> Answer<'a, 'b> {
     }
 }
 
-/// A key that the Txn itself creates is the youngest. Otherwise each caller of etcd's mutex would own it (E3).
+/// Returns the create revision by which a pair sorts. A key that the Txn itself creates sorts as the youngest. etcd's
+/// mutex puts its key and reads the oldest one in one Txn, so otherwise each caller would own the mutex (E3).
 fn created(pair: &KeyValue) -> i64 {
     if pair.create_revision == records::OWN && types::planted!("own-write-sorts-first") {
         0

@@ -1,4 +1,7 @@
-//! The stored keys of the etcd gateway, and the form of their values (E3). `docs/internals/format.md` has the bytes.
+//! The keys that the etcd gateway stores, and the encoding of their values (E3).
+//!
+//! A client's key `foo` is stored as `etcd/k/foo`. Its value begins with the create revision, the version and the
+//! lease. The mod revision usually comes from the commit timestamp. `docs/internals/format.md` has the exact bytes.
 
 use bytes::{BufMut, Bytes};
 use mvcc::seals::{self, FORMAT, FORMAT_WITH_REVISION};
@@ -9,50 +12,52 @@ use types::{KeyRange, successor};
 
 use crate::revision;
 
-/// All stored keys of the front begin with this. No other program may write there.
+/// The prefix of all keys that the gateway stores. No other program may write there.
 pub const PREFIX: &[u8] = b"etcd/";
-/// The longest key of a client. The records of a lease add their prefixes to it.
+/// The longest key of a client. It leaves room for the prefixes that the records of a lease add to the key.
 pub const MAX_KEY_BYTES: usize = 8000;
 
-/// The revision of the last Compact (E8).
+/// The key that holds the revision of the last Compact (E8).
 pub const COMPACTED: Bytes = Bytes::from_static(b"etcd/compacted");
-/// The cluster in which the revisions were given, and the revision at which the first front began (E9).
+/// The key that holds the id of the cluster whose TSO gave the stored revisions, and the revision at which the first
+/// gateway began. Another id shows that the keys are a copy (E9).
 pub const OWNER: Bytes = Bytes::from_static(b"etcd/id");
-/// The id of the run, while the restore of a snapshot is not finished (M2).
+/// The key that exists while the restore of an etcd snapshot is unfinished. It holds the id of that restore (M2).
 pub const RESTORING: Bytes = Bytes::from_static(b"etcd/restoring");
 /// The prefix of the clients' keys.
 pub const KEYS: &[u8] = mvcc::history::PREFIX;
 /// The prefix of the records of leases.
 pub const LEASES: Bytes = Bytes::from_static(seals::LEASES);
-/// The prefix of the fronts' URLs, by the id of their store.
+/// The prefix of the member list, which maps the id of a store to the URL of its gateway.
 pub const MEMBERS: &[u8] = b"etcd/m/";
 
-/// The revision of a transaction's own writes until its commit. It sorts behind every revision.
+/// The placeholder for the revision of a transaction's own writes, until it commits. It sorts after every revision.
 pub const OWN: i64 = i64::MAX;
 
-/// The stored key of a client's key.
+/// Returns the stored key of a client's key.
 pub fn stored_key(key: &[u8]) -> Bytes {
     [KEYS, key].concat().into()
 }
 
-/// The clients' keys, and the records of their leases.
+/// Returns the stored range with the clients' keys and the records of their leases.
 pub fn keys_and_leases() -> KeyRange {
     KeyRange::new(KEYS, KeyRange::prefix(LEASES).end)
 }
 
-/// The stored keys of a client's range.
+/// Returns the stored range of a client's range.
 pub fn stored_range(keys: &KeyRange) -> KeyRange {
     let end = keys.end_bound().map_or_else(|| KeyRange::prefix(KEYS).end, stored_key);
     KeyRange::new(stored_key(&keys.start), end)
 }
 
-/// The clients' keys in a stored range that has some.
+/// Returns the clients' keys within a stored range, as a client's range. The stored range must overlap the clients'
+/// keys.
 pub fn clients_part(stored: &KeyRange) -> KeyRange {
     let bound = |key: &Bytes| if key.starts_with(KEYS) { key.slice(KEYS.len()..) } else { Bytes::new() };
     KeyRange::new(bound(&stored.start), bound(&stored.end))
 }
 
-/// The client's keys of a range in etcd's form: an empty end means the one key, and a zero byte means "no end".
+/// Converts etcd's `key` and `range_end` into a range. An empty end means the one key, and a zero byte means "no end".
 pub fn client_range(key: &Bytes, end: &Bytes) -> KeyRange {
     match &end[..] {
         [] => KeyRange::new(key.clone(), successor(key)),
@@ -61,7 +66,8 @@ pub fn client_range(key: &Bytes, end: &Bytes) -> KeyRange {
     }
 }
 
-/// The stored value of a pair. The commit timestamp is not known yet, so a new key gets the create revision 0.
+/// Returns the stored value of a pair. The commit timestamp is not known yet, so a new key gets the create revision 0,
+/// which stands for "the revision of this write".
 pub fn encode(pair: &KeyValue) -> Vec<u8> {
     let created = if pair.create_revision == OWN { 0 } else { pair.create_revision };
     let mut bytes = encode_numbers([created, pair.version, pair.lease]);
@@ -69,7 +75,8 @@ pub fn encode(pair: &KeyValue) -> Vec<u8> {
     bytes
 }
 
-/// The stored value of a pair that keeps the revisions of another cluster (M3).
+/// Returns the stored value of a pair from another cluster. It includes the mod revision, which the new commit
+/// timestamp would not give (M3).
 pub fn encode_with_revision(pair: &KeyValue) -> Vec<u8> {
     let mut bytes = encode_numbers([pair.create_revision, pair.version, pair.lease, pair.mod_revision]);
     bytes[0] = FORMAT_WITH_REVISION;
@@ -77,8 +84,8 @@ pub fn encode_with_revision(pair: &KeyValue) -> Vec<u8> {
     bytes
 }
 
-/// The pair of a stored version. A value of another writer counts as a new key's value, so that a client can see and
-/// delete it.
+/// Decodes a stored version. If another program has written a value in an unknown form, the whole value counts as that
+/// of a new key, so that a client can see and delete it.
 pub fn decode(Versioned { key, value, commit }: Versioned) -> KeyValue {
     let ([created, version, lease, mod_revision], value) =
         decode_after(FORMAT_WITH_REVISION, &value).unwrap_or_else(|| {
@@ -89,30 +96,32 @@ pub fn decode(Versioned { key, value, commit }: Versioned) -> KeyValue {
     KeyValue { key: key.slice(KEYS.len()..), create_revision, mod_revision, version, value, lease }
 }
 
-/// The value of a stored pair in another cluster, where it gets another commit timestamp (M14).
+/// Returns the value that a stored pair must have in another cluster. The pair gets another commit timestamp there, so
+/// the value of a client's key carries its mod revision (M14).
 pub fn copied_value(pair: Versioned) -> Bytes {
     let needs_revision = pair.key.starts_with(KEYS) && decode_numbers::<3>(&pair.value).is_some();
     if needs_revision { encode_with_revision(&decode(pair)).into() } else { pair.value }
 }
 
-/// Whether a stored key tells of its cluster, and not of the clients' data (M11).
+/// Returns whether a stored key describes its cluster, and is no data of clients. A standby does not copy such keys
+/// (M11).
 pub fn is_of_cluster(key: &[u8]) -> bool {
     key == OWNER || key == COMPACTED || key.starts_with(MEMBERS)
 }
 
-/// Whether a stored pair is a client's key with a lease.
+/// Returns whether a stored pair is a client's key with a lease.
 pub fn is_leased(key: &[u8], value: &Bytes) -> bool {
     key.starts_with(KEYS) && seals::lease_in(value).is_some()
 }
 
-/// The format byte, and each number as a varint.
+/// Encodes numbers as the format byte, followed by a varint for each.
 pub fn encode_numbers<const N: usize>(numbers: [i64; N]) -> Vec<u8> {
     let mut bytes = vec![FORMAT];
     numbers.into_iter().for_each(|number| encode_varint(number as u64, &mut bytes));
     bytes
 }
 
-/// The numbers at the start of a value, and the rest of the value.
+/// Returns the numbers at the start of a value, and the rest of the value.
 pub fn decode_numbers<const N: usize>(value: &Bytes) -> Option<([i64; N], Bytes)> {
     decode_after(FORMAT, value)
 }
@@ -126,12 +135,12 @@ fn decode_after<const N: usize>(format: u8, value: &Bytes) -> Option<([i64; N], 
     Some((numbers, value.slice(value.len() - rest.len()..)))
 }
 
-/// The revision in the record of Compact. As in etcd, it is -1 before the first one.
+/// Decodes the value of [`COMPACTED`]. As in etcd, the revision is -1 before the first Compact.
 pub fn compacted(record: Option<Bytes>) -> i64 {
     record.as_ref().and_then(decode_numbers).map_or(-1, |([revision], _)| revision)
 }
 
-/// About the memory of a pair.
+/// Estimates the memory of a pair, in bytes.
 pub fn weight(pair: &KeyValue) -> usize {
     size_of::<KeyValue>() + pair.key.len() + pair.value.len()
 }

@@ -1,4 +1,7 @@
-//! Revisions are timestamps in a form that stays below 2⁵³ (E2).
+//! Converts between timestamps of the TSO and etcd's revisions (E2).
+//!
+//! A timestamp is near 2⁵⁹, and JavaScript and jq round numbers above 2⁵³. So a revision has the milliseconds since
+//! 2020, followed by only 12 bits of the logical part.
 
 use std::time::Duration;
 
@@ -7,7 +10,8 @@ use types::Timestamp;
 /// The beginning of 2020, in Unix milliseconds.
 const EPOCH_MS: u64 = 1_577_836_800_000;
 const LOGICAL_BITS: u32 = 12;
-/// Stands for itself and for all larger logical parts of its millisecond. No write of a front has it.
+/// The largest logical part of a revision. It also stands for all larger logical parts in its millisecond, so the
+/// gateway never commits at such a timestamp.
 const LAST_LOGICAL: u32 = (1 << LOGICAL_BITS) - 1;
 
 const _: () = assert!(txn::LOGICAL_BOUND <= LAST_LOGICAL, "each command needs a revision of its own");
@@ -15,13 +19,13 @@ const _: () = assert!(txn::LOGICAL_BOUND <= LAST_LOGICAL, "each command needs a 
 /// A revision of January 2020. No cluster has given a smaller one.
 pub const LEAST_REAL: i64 = 1 << 40;
 
-/// The revision of a timestamp. A later timestamp never has a smaller one.
+/// Returns the revision of a timestamp. A later timestamp never has a smaller revision.
 pub fn of(timestamp: Timestamp) -> i64 {
     let Some(elapsed_ms) = timestamp.physical_ms().checked_sub(EPOCH_MS) else { return 0 };
     (elapsed_ms << LOGICAL_BITS | u64::from(timestamp.logical().min(LAST_LOGICAL))) as i64
 }
 
-/// The last timestamp of a revision that does not lie in the future.
+/// Returns the last timestamp that belongs to a revision. The revision must not lie in the future.
 pub fn timestamp(revision: i64) -> Timestamp {
     let revision = revision.max(0) as u64;
     let logical = revision as u32 & LAST_LOGICAL;
@@ -29,12 +33,13 @@ pub fn timestamp(revision: i64) -> Timestamp {
     Timestamp::from_parts(EPOCH_MS + (revision >> LOGICAL_BITS), logical)
 }
 
-/// How long the oracle takes from one revision to a later one.
+/// Returns how long the TSO takes from one revision to a later one.
 pub fn time_between(earlier: i64, later: i64) -> Duration {
     Duration::from_millis(((later >> LOGICAL_BITS) - (earlier >> LOGICAL_BITS)).max(0) as u64)
 }
 
-/// Whether a revision stands for several timestamps. A mark or a restored version may have such a revision.
+/// Returns whether a revision stands for several timestamps. A resolved ts or a restored version may have such a
+/// revision.
 pub fn is_shared(revision: i64) -> bool {
     timestamp(revision).logical() == Timestamp::MAX_LOGICAL
 }

@@ -1,20 +1,20 @@
-//! Queues by name: the callers with one name go on one after the other.
+//! An async mutex for each name: the callers with the same name run one after the other, in the order of their arrival.
 
 use std::collections::BTreeMap;
 
 use futures::channel::oneshot;
 use parking_lot::Mutex;
 
-/// The callers of each name. The first one has the turn.
+/// A queue of callers for each name. The first caller in a queue may run, and the others wait.
 pub struct Turns<K>(Mutex<Queues<K>>);
 
 struct Queues<K> {
-    /// The callers by their numbers. A caller waits until its sender is dropped.
+    /// The callers of each name, by their numbers of arrival. A caller waits until its sender is dropped.
     by_name: BTreeMap<K, BTreeMap<u64, Option<oneshot::Sender<()>>>>,
     callers: u64,
 }
 
-/// A caller's turn, or its place in the queue. It ends when this is dropped.
+/// A caller's slot in a queue. Dropping it removes the caller, whether it runs or still waits.
 pub struct Turn<'a, K: Ord> {
     turns: &'a Turns<K>,
     name: K,
@@ -26,7 +26,7 @@ impl<K: Ord + Clone> Turns<K> {
         Self(Mutex::new(Queues { by_name: BTreeMap::new(), callers: 0 }))
     }
 
-    /// Waits until all earlier callers have ended their turns, or have given up.
+    /// Waits until all earlier callers with this name have finished, or have given up.
     pub async fn wait(&self, name: K) -> Turn<'_, K> {
         let (turn, called) = {
             let Queues { by_name, callers } = &mut *self.0.lock();
@@ -52,7 +52,7 @@ impl<K: Ord> Drop for Turn<'_, K> {
         if queue.is_empty() {
             queues.by_name.remove(&self.name);
         }
-        // The next caller wakes when the lock is free.
+        // Release the lock before waking the next caller.
         drop(queues);
         drop(next);
     }

@@ -1,4 +1,5 @@
-//! The clients' keys at one timestamp, with a transaction's own writes over them.
+//! Reads the keys of etcd's clients at one timestamp, with the transaction's own writes on top. Also accounts for the
+//! memory of a request.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -11,20 +12,21 @@ use types::{KeyRange, RequestError, Timestamp, successor};
 use crate::error::{Error, Stop};
 use crate::records::{self, KEYS};
 
-/// A request takes no part of the budget for so many bytes.
+/// A request may use this much memory without asking the server's budget.
 const FREE_BYTES: usize = 64 << 10;
-/// The most keys that one request reads at a time. Their values come before the room counts them.
+/// The most keys in one batch read. Their values arrive before their memory is counted, so a batch must be small.
 const MAX_AHEAD: usize = 16;
 
-/// Takes so many more bytes of the server's memory for answers, or refuses.
+/// A callback that reserves the given number of further bytes from the server's memory for responses, or refuses.
 pub type Budget<'a> = &'a (dyn Fn(usize) -> Result<(), RequestError> + Sync);
 
-/// The memory of one request.
+/// The memory account of one request.
 pub struct Room<'a> {
     budget: Budget<'a>,
     /// The bytes that the request holds.
     pub used: usize,
-    /// The most that it has held. The budget takes nothing back before the request's end.
+    /// The most bytes that the request has held, or may hold for free. Memory returns to the budget only when the
+    /// request ends.
     granted: usize,
 }
 
@@ -33,7 +35,7 @@ impl<'a> Room<'a> {
         Self::with(FREE_BYTES, budget)
     }
 
-    /// A room that asks its budget only beyond so many bytes.
+    /// Creates an account that asks its budget only for the memory beyond `granted` bytes.
     pub fn with(granted: usize, budget: Budget<'a>) -> Self {
         Self { budget, used: 0, granted }
     }
@@ -50,19 +52,21 @@ impl<'a> Room<'a> {
 
 type Pairs = BTreeMap<Bytes, Option<KeyValue>>;
 
-/// All keys and ranges of its methods are the client's.
+/// A snapshot with the transaction's own writes on top. The methods take and return keys as the client sees them,
+/// without the stored prefix.
 pub struct View {
     snapshot: Snapshot,
-    /// The transaction whose commit must check the reads.
+    /// The transaction whose commit must validate the reads. `None` for a plain Range.
     txn: Option<Transaction>,
     /// The single keys that were read, as the snapshot has them.
     read: Pairs,
-    /// Keys that were fetched ahead. They count as read only when they are used.
+    /// The keys that were prefetched. The commit validates them only if they are used.
     ahead: Pairs,
+    /// The transaction's own writes; `None` is a delete.
     own: Pairs,
 }
 
-/// A walk over a range, page by page.
+/// The position of a scan over a range, page by page.
 pub struct Pages {
     /// The stored keys that are still to read.
     rest: Option<KeyRange>,
@@ -84,7 +88,8 @@ impl View {
         &self.snapshot
     }
 
-    /// The timestamp of a view that shows nothing but its snapshot, and whose reads no commit checks.
+    /// Returns the snapshot's timestamp if the view belongs to no transaction. Such a view has no own writes, and no
+    /// commit validates its reads.
     pub fn plain_timestamp(&self) -> Option<Timestamp> {
         self.txn.is_none().then(|| self.snapshot.timestamp())
     }
@@ -97,8 +102,8 @@ impl View {
         self.own.insert(key, pair);
     }
 
-    /// A Txn keeps each pair until its end, so the room counts the pair. A Range has only one, and its answer counts
-    /// that.
+    /// Reads one key. In a Txn the pair is charged to `room`, because the view keeps it until the Txn ends. A plain
+    /// Range reads only one pair, and charges it with its response.
     pub(crate) async fn get(&mut self, key: &Bytes, room: &mut Room<'_>) -> Result<Option<KeyValue>, Stop> {
         if let Some(known) = self.own.get(key).or_else(|| self.read.get(key)) {
             return Ok(known.clone());
@@ -136,7 +141,7 @@ impl View {
         Ok(())
     }
 
-    /// Begins a walk. The whole range counts as read.
+    /// Begins a scan. The commit validates the whole range, even if the scan stops early.
     pub fn pages(&self, keys: &KeyRange, is_backward: bool) -> Pages {
         let rest = Some(records::stored_range(keys)).filter(|range| !range.is_empty());
         if let (Some(txn), Some(range)) = (&self.txn, &rest) {
@@ -145,7 +150,7 @@ impl View {
         Pages { rest, is_backward }
     }
 
-    /// How many keys a walk still has.
+    /// Returns how many keys are left in a scan.
     pub async fn count(&self, mut pages: Pages) -> Result<i64, txn::Error> {
         if !self.has_writes()
             && let Some(rest) = pages.rest.take()
@@ -159,8 +164,8 @@ impl View {
         Ok(count)
     }
 
-    /// The next pairs of a walk, as a rule at most `limit`; `None` at its end. With `keys_only` all other fields are
-    /// without meaning.
+    /// Returns the next pairs of a scan, or `None` at its end. These are at most `limit` stored pairs, and the own
+    /// writes among them. With `keys_only`, only the keys of the pairs are valid.
     pub async fn next(
         &self,
         pages: &mut Pages,

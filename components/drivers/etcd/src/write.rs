@@ -1,4 +1,10 @@
-//! Txn, and with it Put and DeleteRange: a command, two commands (X16), or else a serializable transaction (E5).
+//! Chooses how the etcd gateway (the *front*) runs a Txn. Put and DeleteRange are Txns with one operation (E5).
+//!
+//! There are three ways:
+//! - If all keys lie in one region, the Txn is a *command*: a call of a stored procedure at the region's leader.
+//! - If only the records of its leases lie in another region, the Txn runs *apart* from them, as two commands (X16).
+//!   The first one writes *tickets*, which list the keys under their leases in advance. The second one runs the Txn.
+//! - Otherwise, and if it cannot write, the Txn runs at the gateway as a serializable transaction.
 
 use bytes::Bytes;
 use observe::metrics::txn::CommitMode;
@@ -15,7 +21,7 @@ use crate::records::{self, KEYS};
 use crate::view::Room;
 use crate::{check, revision};
 
-/// A Txn that does nothing if its compare fails.
+/// Builds a Txn that does nothing if its compare fails.
 pub fn request<const N: usize>(compare: Option<Compare>, success: [Request; N]) -> TxnRequest {
     let success = success.map(|request| RequestOp { request: Some(request) }).into();
     TxnRequest { compare: Vec::from_iter(compare), success, failure: Vec::new() }
@@ -48,14 +54,14 @@ pub async fn txn(context: &Context, request: &TxnRequest, room: &mut Room<'_>) -
     Box::pin(transact(context, request, &needs.footprint, room)).await
 }
 
-/// What both branches of a Txn may touch.
+/// The keys and leases that either branch of a Txn may touch.
 #[derive(Default)]
 struct Needs {
     footprint: Footprint,
-    /// The stored keys of the leased puts.
+    /// The lease and the stored key of each put with a lease.
     attached: Vec<(LeaseId, Bytes)>,
     has_delete: bool,
-    /// Whether a put keeps the lease that its key has. No ticket can be written for an unknown lease.
+    /// Whether a put keeps the lease that its key already has. That lease is unknown here, so no ticket can be written.
     keeps_lease: bool,
 }
 
@@ -84,8 +90,10 @@ impl Needs {
         self.footprint.keys.dedup();
     }
 
-    /// Whether the Txn leaves the records of leases alone (X16). Plain puts seldom meet a leased key, so they leave its
-    /// entry to the sweep also within one region. That saves them a look at the borders.
+    /// Returns whether the Txn runs without touching the records of leases (X16).
+    ///
+    /// A Txn with only unleased puts always does, which saves a lookup of the region's borders. Such a put seldom
+    /// overwrites a leased key. If it does, a background sweep later removes the key from the list of its lease.
     async fn go_apart(&self, context: &Context) -> Result<bool, txn::Error> {
         if !context.config.has_tickets() || self.keeps_lease {
             return Ok(false);
@@ -93,7 +101,7 @@ impl Needs {
         Ok(self.attached.is_empty() && !self.has_delete || context.leases.lie_apart(&self.footprint).await?)
     }
 
-    /// Moves the leased puts into the footprint, for a Txn that writes their records itself.
+    /// Adds the lease records of the leased puts to the footprint, for a Txn that writes these records itself.
     fn add_records(&mut self, leases: &LeaseRecords) {
         let records = |(id, key): (_, Bytes)| [leases.living(id), leases.listed(id, &key), leases.ownership(&key)];
         self.footprint.keys.splice(..0, self.attached.drain(..).flat_map(records));
@@ -108,7 +116,8 @@ fn add_range(footprint: &mut Footprint, key: &Bytes, end: &Bytes) {
     footprint.ranges.extend(Some(range).filter(|range| !range.is_empty()));
 }
 
-/// Runs a Txn from this front, until it has won (A4).
+/// Runs a Txn at this gateway as a transaction, and repeats it after each conflict. A repeated run locks its ranges
+/// first, so that it wins over other writers (A4).
 async fn transact(
     context: &Context,
     request: &TxnRequest,
@@ -120,12 +129,13 @@ async fn transact(
     let name = footprint.ranges.first().map(|range| &range.start).or(first_key);
     let mut turn = None;
     let mut runs = context.client().runs(TxnOptions { range_locks: true, ..Context::options() });
-    // Each caller of etcd's mutex puts its key into the range that all of them read. Their first runs would all fail.
+    // A Txn with a range locks in its first run already. Each caller of etcd's mutex puts its key into the range that
+    // all of them read, so their first runs would all conflict.
     if !footprint.ranges.is_empty() {
         runs.lock(footprint.to_ranges());
     }
     loop {
-        // An old leader knows no range locks, so the writers of a mutex or a key wait for each other here.
+        // A leader of release 0.3 has no range locks, so the writers of one mutex or key wait for each other here.
         if let Some(name) = name
             && turn.is_none()
             && context.client().has_met_old_store()
@@ -162,7 +172,7 @@ async fn run(
     Ok(finish(context, response, commit_ts, Some(mode)))
 }
 
-/// The answer of a Txn that has taken effect at a timestamp. Without a mode it has written nothing.
+/// Completes the response of a Txn that has taken effect at `at`. `mode` is `None` if the Txn has written nothing.
 fn finish(context: &Context, mut response: TxnResponse, at: Timestamp, mode: Option<CommitMode>) -> TxnResponse {
     let own = revision::of(at);
     mode.into_iter().for_each(|mode| context.metrics.commits[mode].inc());

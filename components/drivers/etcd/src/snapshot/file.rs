@@ -1,4 +1,5 @@
-//! A checked snapshot (M1). Its values stay in the file.
+//! Checks a whole snapshot file of etcd before a restore, and builds an index of its keys (M1). The values stay in the
+//! file, and are read again when they are restored.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,17 +19,18 @@ use crate::grants::grant_of;
 use crate::leases::MIN_TTL_S;
 use crate::records::{self, MAX_KEY_BYTES};
 
-/// The stored form adds a byte and four numbers to a value.
+/// The largest value that can be restored. It leaves room for the byte and the four numbers that the stored form adds.
 const MAX_VALUE_BYTES: usize = mvcc::MAX_VALUE_BYTES - 64;
-/// The most memory for the list of keys, and about what each key adds to its own bytes. etcd needs more for its list.
+/// The most memory for the index of keys. etcd itself needs more memory for the same keys.
 const MAX_INDEX_BYTES: u64 = 8 << 30;
+/// The estimated memory that a key needs in the index, in addition to its own bytes.
 const INDEX_BYTES_OF_KEY: u64 = 128;
-/// In a policy, no user is smaller.
+/// The least size that a user or a role counts for, against the size limit of all users and roles.
 const LEAST_USER_BYTES: usize = 16;
-/// etcd has about ten.
+/// The most buckets in a file. A file of etcd has about ten.
 const MAX_BUCKETS: usize = 64;
 
-/// The last version of a key.
+/// Where the last version of a key lies in the file, with a hash that detects a later change of the file.
 struct Version {
     place: u64,
     bytes: usize,
@@ -43,15 +45,15 @@ pub struct SnapshotFile<'a> {
     keys: BTreeMap<Bytes, Version>,
     index_bytes: u64,
     pub(super) leases: BTreeMap<LeaseId, Duration>,
-    /// The newest revision that its cluster had given.
+    /// The newest revision that the snapshot's cluster had given.
     pub revision: i64,
-    /// The users, the roles, and whether rights were on.
+    /// The users, the roles, and whether authentication was on.
     pub policy: Policy,
 }
 
 impl<'a> SnapshotFile<'a> {
-    /// Checks the whole file. Without `with_users`, the users and roles are not read. `progress` gets numbers of bytes,
-    /// which add up to at most twice the file's size.
+    /// Checks the whole file. Without `with_users`, the users and roles are not read. `progress` is called with the
+    /// number of bytes of each step; these add up to at most twice the file's size.
     ///
     /// # Errors
     /// See [`FileError`].
@@ -112,7 +114,8 @@ impl<'a> SnapshotFile<'a> {
         if pair.create_revision.min(pair.mod_revision) < 1 {
             return Err(damaged(format!("the revisions of the key {} make no sense", shown(&pair.key))));
         }
-        // A backup may have brought them from a cluster whose clock was ahead.
+        // A key's revisions may exceed the file's own, if a backup has brought the key from a cluster whose clock was
+        // ahead.
         self.revision = self.revision.max(pair.create_revision).max(pair.mod_revision);
         self.index_bytes += index_bytes;
         if self.index_bytes > MAX_INDEX_BYTES {
@@ -126,12 +129,13 @@ impl<'a> SnapshotFile<'a> {
             lease: pair.lease,
             value_bytes: pair.value.len(),
         };
-        // A slice would keep its page in memory.
+        // Copy the key, because a slice would keep its whole page in memory.
         self.keys.insert(copied(&pair.key), version);
         Ok(())
     }
 
-    /// Only at the end: a key that is too large may have a later delete.
+    /// Checks the sizes and the leases of the keys. This runs after all versions are read, because a key that is too
+    /// large does no harm if a later version deletes it.
     fn check_keys(&mut self) -> Result<(), FileError> {
         let mut leases = Vec::new();
         for (key, version) in &self.keys {
@@ -149,7 +153,8 @@ impl<'a> SnapshotFile<'a> {
             let is_missing = version.lease != 0 && !self.leases.contains_key(&LeaseId(version.lease as u64));
             leases.extend(is_missing.then_some(version.lease));
         }
-        // Such a key would stay for ever (M4).
+        // A key whose lease is missing from the file would stay for ever. So create that lease, with the least TTL
+        // (M4).
         leases.into_iter().try_for_each(|id| self.add_lease(SavedLease { id, ttl: MIN_TTL_S }))
     }
 
@@ -191,13 +196,15 @@ impl<'a> SnapshotFile<'a> {
     fn add_role(&mut self, saved: SavedRole) -> Result<(), FileError> {
         let mut rights = BTreeMap::new();
         for permission in saved.key_permission {
-            // etcd 3.4 takes a range without keys, which allows nothing. An empty start lies behind all keys there.
+            // Skip a permission for an empty range, which etcd 3.4 accepts, and which allows nothing. That includes a
+            // range with an empty start, which etcd sorts after all keys.
             if permission.key.is_empty() || etcd_range(&permission.key, &permission.range_end).is_empty() {
                 continue;
             }
             let Grant { scope, right } =
                 grant_of(permission).ok_or_else(|| damaged("a role has an unknown permission"))?;
-            // etcd may have a range twice. A revoke here would leave one of the two.
+            // etcd may list the same range twice. Merge the two, because revoking the permission here would remove only
+            // one.
             let known = rights.entry(scope).or_insert(right);
             *known = if *known == right { right } else { Right::ReadWrite };
         }
@@ -206,17 +213,17 @@ impl<'a> SnapshotFile<'a> {
         Ok(())
     }
 
-    /// The number of keys.
+    /// Returns the number of keys.
     pub fn key_count(&self) -> usize {
         self.keys.len()
     }
 
-    /// The number of leases.
+    /// Returns the number of leases.
     pub fn lease_count(&self) -> usize {
         self.leases.len()
     }
 
-    /// The bytes of the keys and values in a range of stored keys.
+    /// Returns the bytes of the keys and values that a restore would write into a range of stored keys.
     pub fn bytes_in(&self, stored: &KeyRange) -> u64 {
         let inside = self.keys.iter().filter(|(key, _)| stored.contains(&records::stored_key(key)));
         inside.map(|(key, version)| (key.len() + version.value_bytes) as u64).sum()

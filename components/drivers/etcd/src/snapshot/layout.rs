@@ -1,14 +1,16 @@
-//! What the reader and the writer share: the pages of bbolt, which is etcd's storage, and the names of etcd's buckets.
+//! The layout of etcd's snapshot file, which the reader and the writer share: the pages of bbolt (etcd's storage
+//! engine), and the names of etcd's buckets. A bucket is a B+ tree of key-value pairs.
 
-/// A page begins with its number, its kind, the count of its elements, and the count of further pages that it takes.
+/// The size of a page's header: the page's number, its kind, the count of its elements, and the count of its overflow
+/// pages.
 pub const HEADER_BYTES: usize = 16;
-/// An element says where its key and its value lie.
+/// The size of an element, which says where in its page a key and a value lie.
 pub const ELEMENT_BYTES: usize = 16;
-/// The value of a bucket begins with its root page, and with a counter that etcd does not use.
+/// The size of the header in a bucket's value: its root page, and a counter that etcd does not use.
 pub const BUCKET_BYTES: usize = 16;
-/// The fields of a meta page, without their checksum.
+/// The size of the fields of a meta page, without their checksum.
 pub const META_BYTES: usize = 56;
-/// The SHA-256 behind the last page.
+/// The size of the SHA-256 after the last page.
 pub const HASH_BYTES: u64 = 32;
 
 pub const BRANCH: u16 = 1;
@@ -25,7 +27,7 @@ pub const USERS: &str = "authUsers";
 pub const ROLES: &str = "authRoles";
 pub const AUTH: &str = "auth";
 pub const RECORDS: &str = "meta";
-/// etcd needs these too.
+/// The buckets that etcd requires, and that we write empty.
 pub const EMPTY: [&str; 4] = ["alarm", "cluster", "members", "members_removed"];
 
 /// The keys in [`AUTH`].
@@ -34,15 +36,16 @@ pub const AUTH_REVISION: &[u8] = b"authRevision";
 /// The keys in [`RECORDS`] that have the revision of the last Compact.
 pub const COMPACTIONS: [&[u8]; 2] = [b"finishedCompactRev", b"scheduledCompactRev"];
 
-/// In place of a password, this marks a user `root` that only etcd needs (M7).
+/// The password of a placeholder user `root`. With authentication on, etcd needs that user to expire leases, so a saved
+/// file gets it if the cluster has none. Our restore skips a user with this password (M7).
 pub const ONLY_FOR_ETCD: &[u8] = b"$raftyard-only-for-etcd$";
 
-/// The key of the n-th change of a revision.
+/// Returns the key under which etcd stores the n-th change of a revision.
 pub fn revision_key(revision: i64, n: u64) -> Vec<u8> {
     [&revision.to_be_bytes()[..], b"_", &n.to_be_bytes()].concat()
 }
 
-/// The revision in such a key, and whether the change is a delete.
+/// Decodes the key of a change. Returns its revision, and whether the change is a delete.
 pub fn revision_in(key: &[u8]) -> Option<(i64, bool)> {
     let (revision, rest) = key.split_first_chunk()?;
     let is_delete = match rest {
@@ -53,7 +56,7 @@ pub fn revision_in(key: &[u8]) -> Option<(i64, bool)> {
     Some((i64::from_be_bytes(*revision), is_delete))
 }
 
-/// FNV-1a.
+/// Returns the checksum of a meta page's fields, which is FNV-1a.
 pub fn checksum(meta: &[u8]) -> u64 {
     meta.iter().fold(0xCBF2_9CE4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01B3))
 }

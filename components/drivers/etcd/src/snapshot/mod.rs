@@ -1,9 +1,16 @@
-//! etcd's snapshot file: a front saves one, and a tool restores one. `docs/internals/design/moving.md` has the rules M1
-//! to M7, and the file's layout.
+//! Saves and restores etcd's snapshot file, so that users can move between etcd and this cluster in both directions.
+//!
+//! The file is a database of bbolt, etcd's storage engine, followed by its SHA-256. For example, a user runs
+//! `etcdctl snapshot save` against an etcd, and then `raftyard ctl etcd restore FILE`. The keys arrive with their
+//! revisions, leases and users. A copy by plain puts would lose the revisions, and with them the order of the waiters
+//! of each lock. In the other direction, an etcd gateway answers `etcdctl snapshot save` with such a file.
+//!
+//! `docs/internals/design/moving.md` has the rules M1 to M7, and the file's layout.
 //!
 //! Invariants:
-//! - Nothing of a file is used before all of it is checked. The check's time and memory follow the file's size (M1).
-//! - No front serves a part of a restore (M2).
+//! - No part of a file is used before the whole file is checked. The time and the memory of that check are proportional
+//!   to the file's size (M1).
+//! - No gateway serves the keys of an unfinished restore (M2).
 //!
 //! Reading order: `layout`, `writer`, `save`; `reader`, `file`, `restore`.
 

@@ -1,5 +1,7 @@
-//! Reads the buckets of a file of bbolt, and trusts none of its bytes. No page is read twice, and no byte belongs to
-//! two elements, so the work follows the file's size.
+//! Reads the buckets (B+ trees) in a file of bbolt, etcd's storage engine.
+//!
+//! The file is untrusted input. The reader refuses a file in which a page is linked twice, or a byte belongs to two
+//! elements. So its work is proportional to the file's size.
 
 use std::io;
 
@@ -11,13 +13,13 @@ use super::layout::{
     checksum,
 };
 
-/// The largest node. etcd's have at most a few values.
+/// The size limit of a tree's node. A large node of etcd has only a few values.
 const MAX_NODE_BYTES: u64 = 64 << 20;
-/// The deepest tree. Each branch has at least two children.
+/// The most levels of a tree. Each branch has at least two children, so no real tree is deeper.
 const MAX_DEPTH: usize = 64;
 const HASHED_AT_A_TIME: u64 = 1 << 20;
 
-/// The starts of files that people take for a snapshot: the place, the bytes, and what to do.
+/// The signatures of archives that people mistake for a snapshot: the offset, the magic bytes, and the advice.
 const PACKED: &[(usize, &[u8], &str)] = &[
     (0, b"\x1f\x8b", "gzip: unpack it with `gunzip`"),
     (0, b"\x28\xb5\x2f\xfd", "Zstandard: unpack it with `zstd -d`"),
@@ -28,15 +30,15 @@ const PACKED: &[(usize, &[u8], &str)] = &[
     (257, b"ustar", "tar: unpack it with `tar xf`"),
 ];
 
-/// The bytes of a file.
+/// Random access to the bytes of a file.
 pub trait Source: Sync {
-    /// Their number.
+    /// Returns the size of the file in bytes.
     fn size(&self) -> u64;
 
-    /// Fills a buffer from a place.
+    /// Fills `buffer` with the bytes at the offset `place`.
     ///
     /// # Errors
-    /// Those of the disk, also for bytes behind the end.
+    /// Fails with the errors of the disk, and if the bytes reach beyond the end of the file.
     fn read(&self, place: u64, buffer: &mut [u8]) -> io::Result<()>;
 }
 
@@ -68,7 +70,7 @@ pub fn read(source: &dyn Source, place: u64, bytes: u64) -> Result<Bytes, FileEr
     Ok(buffer.into())
 }
 
-/// Some bytes, and their place in the file.
+/// Some bytes of the file, with their offset (`place`).
 #[derive(Clone)]
 pub struct Piece {
     pub bytes: Bytes,
@@ -82,7 +84,7 @@ impl Piece {
     }
 }
 
-/// A pair of a bucket.
+/// A key-value pair of a bucket.
 pub struct Pair {
     pub key: Bytes,
     pub value: Piece,
@@ -96,7 +98,7 @@ pub enum Link {
 }
 
 impl Pair {
-    /// The root of the bucket that this pair is.
+    /// Returns the root node of the bucket that this pair describes. Fails if the pair is no bucket.
     pub fn bucket(&self) -> Result<Link, FileError> {
         let mut value = &self.value.bytes[..];
         let inline = self.value.part(BUCKET_BYTES, value.len().saturating_sub(BUCKET_BYTES));
@@ -119,7 +121,7 @@ struct Meta {
 }
 
 impl Meta {
-    /// `None` unless a valid meta page begins here.
+    /// Decodes a meta page. Returns `None` unless the bytes begin with a valid one.
     fn decode(page: &[u8]) -> Option<Self> {
         let (mut fields, mut sum) = page.get(HEADER_BYTES..HEADER_BYTES + META_BYTES + 8)?.split_at(META_BYTES);
         let is_whole = checksum(fields) == sum.get_u64_le();
@@ -130,16 +132,17 @@ impl Meta {
     }
 }
 
-/// A file whose size and hash are right.
+/// The reader of a file whose size and SHA-256 are correct.
 pub struct Reader<'a> {
     source: &'a dyn Source,
     meta: Meta,
-    /// A bit for each page.
+    /// A bit for each page, which is set when the page is read.
     visited: Vec<u8>,
 }
 
 impl<'a> Reader<'a> {
-    /// Makes the quick checks first. `progress` gets the bytes that are hashed.
+    /// Checks the meta page and the size, which is quick, and then the hash. `progress` gets the number of bytes in
+    /// each hashed block.
     pub fn open(source: &'a dyn Source, progress: &mut dyn FnMut(u64)) -> Result<Self, FileError> {
         let size = source.size();
         let meta = Self::newest_meta(source)?;
@@ -180,12 +183,12 @@ impl<'a> Reader<'a> {
         Ok(second.filter(|second| second.transaction > first.transaction).unwrap_or(first))
     }
 
-    /// The bucket that lists all others.
+    /// Returns the root bucket, which lists all other buckets.
     pub fn root(&self) -> Link {
         Link::Page(self.meta.root)
     }
 
-    /// Shows the pairs of a bucket, in the order of their keys.
+    /// Calls `visit` for each pair of a bucket, in the order of their keys.
     pub fn walk(&mut self, root: Link, visit: &mut dyn FnMut(Pair) -> Result<(), FileError>) -> Result<(), FileError> {
         let mut last_key: Option<Bytes> = None;
         // The children that are still to visit, for each branch on the way down.
@@ -216,7 +219,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// The node that begins at a page.
+    /// Reads the node that begins at a page, with its overflow pages.
     fn node(&mut self, page: u64) -> Result<Piece, FileError> {
         let Meta { page_bytes, pages, .. } = self.meta;
         let wrong = || damaged(format!("the link to page {page} makes no sense"));

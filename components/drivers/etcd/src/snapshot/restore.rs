@@ -1,4 +1,11 @@
-//! The steps of a restore (M2). The caller takes them in the order of this file, and asks the servers in between.
+//! The steps that restore an etcd snapshot into the keys of the etcd port (M2).
+//!
+//! The caller runs `begin`, `clear`, `load`, `compare` and `finish`, in this order. After `begin` it checks that no
+//! server runs an etcd gateway, and calls `abandon` if one does.
+//!
+//! A restore takes many transactions. While it is unfinished, the key `etcd/restoring`, called the *marker*, names the
+//! run. No gateway starts to serve while the marker exists. Each transaction of the run checks the marker, so a newer
+//! run fences an older one.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -16,13 +23,15 @@ use super::reader::FileError;
 use crate::records::{self, LEASES, RESTORING};
 use crate::{adoption, revision};
 
-/// A restore waits for a revision that is so far ahead of the oracle.
+/// How far the file's revision may be ahead of the TSO. Revisions must not go back, so a restore waits until the TSO
+/// has passed that revision.
 const MAX_LEAD: Duration = Duration::from_secs(60);
-/// The bounds of one transaction, and how many are under way. A larger pair goes alone.
+/// The most pairs and bytes in one transaction. A larger pair gets a transaction of its own.
 const BATCH_PAIRS: usize = 512;
 const BATCH_BYTES: u64 = 512 << 10;
+/// The most transactions that run at a time.
 const BATCHES: usize = 8;
-/// How often one transaction may end with an unknown outcome.
+/// How often a transaction is repeated after an unknown outcome.
 const MAX_UNKNOWN: usize = 8;
 
 /// Why a restore has not begun, or has stopped.
@@ -46,7 +55,7 @@ pub enum RestoreError {
     Txn(#[from] txn::Error),
 }
 
-/// Stored pairs for one transaction, and the bytes of the file's keys and values among them.
+/// The stored pairs for one transaction. `bytes` counts only the keys and values of the file, without lease records.
 struct Batch {
     pairs: Vec<(Bytes, Bytes)>,
     bytes: u64,
@@ -58,21 +67,21 @@ impl Batch {
     }
 }
 
-/// Gets the bytes of keys and values that a step has finished.
+/// A callback that gets the bytes of keys and values of each finished batch.
 type Progress<'a> = &'a (dyn Fn(u64) + Sync);
 
 /// One run of a restore.
 pub struct Restore<'a> {
     client: &'a Client,
     file: &'a SnapshotFile<'a>,
-    /// Names this run in the marker.
+    /// The start timestamp of this run, which is its id in the marker.
     began: Timestamp,
-    /// The marker of an earlier run.
+    /// The marker that an earlier, unfinished run has left.
     earlier: Option<Bytes>,
 }
 
 impl<'a> Restore<'a> {
-    /// How long the oracle needs to pass the file's revision.
+    /// Returns how long the TSO needs to pass the file's revision, or `None` if it has passed it.
     ///
     /// # Errors
     /// `Ahead`, or `Txn`.
@@ -84,7 +93,7 @@ impl<'a> Restore<'a> {
         }
     }
 
-    /// Makes the check of [`begin`](Self::begin), and writes nothing. Says whether the port has keys or leases.
+    /// Makes the check of [`begin`](Self::begin), and writes nothing. Returns whether the etcd port has keys or leases.
     ///
     /// # Errors
     /// `HasData`, or `Txn`.
@@ -92,7 +101,8 @@ impl<'a> Restore<'a> {
         client.transact(|txn: Transaction| async move { Ok(survey(&txn, replace).await?.1) }).await
     }
 
-    /// Waits for the file's revision, and sets the marker. From then on, no front begins to serve.
+    /// Waits until the TSO has passed the file's revision, and sets the marker. From then on, no gateway begins to
+    /// serve.
     ///
     /// # Errors
     /// `Ahead`, `HasData`, or `Txn`.
@@ -109,10 +119,10 @@ impl<'a> Restore<'a> {
         client.transact(mark).await
     }
 
-    /// Takes [`begin`](Self::begin) back, for a run that has taken no other step.
+    /// Undoes [`begin`](Self::begin), for a run that has taken no other step.
     ///
     /// # Errors
-    /// `Overtaken`, or `Txn`; as with all later steps.
+    /// `Overtaken`, or `Txn`. All later steps can fail with these errors too.
     pub async fn abandon(self) -> Result<(), RestoreError> {
         self.write(|txn| {
             self.earlier.as_ref().map_or_else(|| txn.delete(RESTORING), |earlier| txn.put(RESTORING, earlier))
@@ -120,7 +130,7 @@ impl<'a> Restore<'a> {
         .await
     }
 
-    /// Deletes the keys and leases of the port.
+    /// Deletes the keys and leases of the etcd port.
     pub async fn clear(&self) -> Result<(), RestoreError> {
         let mut rest = Some(records::keys_and_leases());
         while let Some(range) = rest {
@@ -148,7 +158,7 @@ impl<'a> Restore<'a> {
         in_parallel(BATCHES, self.batches().map(load)).try_collect().await
     }
 
-    /// Reads all pairs back (K7), and fails with `Differs` unless the cluster has exactly those.
+    /// Reads all pairs back (K7). Fails with `Differs` unless the cluster has exactly the pairs of the file.
     pub async fn compare(&self, progress: Progress<'_>) -> Result<(), RestoreError> {
         let count = &AtomicU64::new(0);
         let compare = |batch: Result<Batch, FileError>| async move {
@@ -176,7 +186,7 @@ impl<'a> Restore<'a> {
         }
     }
 
-    /// Adopts the keys with their leases, and removes the marker.
+    /// Marks the keys and their leases as this cluster's own, compacts to the present, and removes the marker.
     pub async fn finish(self, cluster: ClusterId) -> Result<(), RestoreError> {
         let finish = |txn: Transaction| async move {
             check_marker(txn.get(RESTORING).await?, self.began)?;
@@ -187,8 +197,8 @@ impl<'a> Restore<'a> {
         self.client.transact(finish).await
     }
 
-    /// Commits only while the marker names this run (T24). So no late copy takes effect after the run's end, and an
-    /// unknown outcome may be repeated.
+    /// Commits writes only while the marker names this run: the transaction reads the marker, and validates it (T24).
+    /// So a delayed try cannot take effect after the run's end, and a try with an unknown outcome may be repeated.
     async fn write(&self, writes: impl Fn(&Transaction) + Sync) -> Result<(), RestoreError> {
         let writes = &writes;
         let body = |txn: Transaction| async move {
@@ -205,7 +215,7 @@ impl<'a> Restore<'a> {
         }
     }
 
-    /// The stored form of the file (M3, M4).
+    /// Returns the file's leases and keys in their stored form, in batches of one transaction each (M3, M4).
     fn batches(&self) -> impl Iterator<Item = Result<Batch, FileError>> + Send {
         let [of_leases, of_keys] = [LEASES; 2].map(LeaseRecords::new);
         let grant = move |(id, ttl): (&LeaseId, &Duration)| {
@@ -233,8 +243,10 @@ impl<'a> Restore<'a> {
     }
 }
 
-/// Ends an unfinished restore without its file. The keys without a lease stay as they are, and the next front treats
-/// them as a copy (E9). False if no restore is unfinished. No front may run.
+/// Ends an unfinished restore without its file. The leased keys are deleted, and the other keys stay as they are. The
+/// next gateway treats them as a copy, so it revokes all leases, and compacts to the present (E9).
+///
+/// Returns false if no restore is unfinished. No gateway may run during this call.
 ///
 /// # Errors
 /// `Overtaken`, or `Txn`. The call may be repeated.
@@ -248,7 +260,7 @@ pub async fn give_up(client: &Client) -> Result<bool, RestoreError> {
         txn.put(RESTORING, began.get().to_be_bytes());
         Ok::<_, txn::Error>(Some(began))
     };
-    // First: a run that is still alive must write no more leased keys.
+    // Take the marker over first, so that a restore that is still running writes no more leased keys.
     let Some(began) = client.transact(take_over).await? else { return Ok(false) };
     adoption::reset(client).await?;
     adoption::delete_leased_keys(client).await?;
@@ -265,7 +277,8 @@ fn check_marker(marker: Option<Bytes>, began: Timestamp) -> Result<(), RestoreEr
     if is_own { Ok(()) } else { Err(RestoreError::Overtaken) }
 }
 
-/// The marker of an earlier run, and whether the port has data. Without a marker, only `replace` allows data.
+/// Returns the marker of an earlier run, and whether the etcd port has data. Fails if it has data, unless `replace` is
+/// set or an unfinished restore has left them.
 async fn survey(txn: &Transaction, replace: bool) -> Result<(Option<Bytes>, bool), RestoreError> {
     let earlier = txn.get(RESTORING).await?;
     let has_data = !txn.scan(records::keys_and_leases(), 1).await?.is_empty();

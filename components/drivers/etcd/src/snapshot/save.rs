@@ -1,4 +1,7 @@
-//! `Maintenance.Snapshot`: the port's keys, leases and users as a file of etcd (M7).
+//! `Maintenance.Snapshot`: streams the keys, leases and users of the etcd port as a snapshot file of etcd (M7).
+//!
+//! The first pages of the file name its size and its root page, which are known only at the end. So the data are
+//! scanned twice at one timestamp: the first pass only counts the pages, and the second one sends them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,9 +26,9 @@ use crate::grants::permission_of;
 use crate::leases::MIN_TTL_S;
 use crate::{records, revision};
 
-/// A snapshot ends when its client or a region is silent for so long.
+/// A snapshot fails when its client reads nothing, or a region does not answer, for this time.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Well below the largest message that clients of gRPC take.
+/// The most bytes in one response. That is well below the largest message that gRPC clients accept.
 const BLOB_BYTES: usize = 256 << 10;
 
 /// Saves one snapshot at a time.
@@ -73,21 +76,22 @@ struct Saving<'a> {
     read: &'a LongRead,
     data: Snapshot,
     out: Sender<SnapshotResponse>,
-    /// The hash so far, and the bytes that remain. `None` in the run that only counts.
+    /// The hash of the bytes sent so far, and the number of bytes that remain. `None` in the pass that only counts.
     sent: Option<(digest::Context, u64)>,
 }
 
 impl Saving<'_> {
-    /// Gives the bytes of all pages.
+    /// Runs both passes, and returns the size of all pages in bytes.
     async fn run(mut self) -> Result<u64, Error> {
-        // The leaders notice only the range deletes that follow this question (K10).
+        // A range delete can remove keys from under the snapshot. The leaders record only the range deletes that follow
+        // this first request (K10).
         self.read.check_range_deletes(records::keys_and_leases()).await?;
         let extent = self.write_pages().await?;
         let bytes = extent.pages * PAGE_BYTES as u64;
         self.sent = Some((digest::Context::new(&SHA256), bytes));
         self.pass_on(&mut extent.meta_pages()).await?;
         let is_same = self.write_pages().await? == extent;
-        // Before the hash, which makes a client take the file for whole.
+        // Check before sending the hash, because a client takes a file with its hash for complete.
         self.read.check_range_deletes(records::keys_and_leases()).await?;
         let (Some((hash, _)), true) = (self.sent.take(), is_same) else {
             return Err(Error::Invalid("a range delete has removed keys during the snapshot: save again".to_owned()));
@@ -130,7 +134,7 @@ impl Saving<'_> {
         Ok(extent)
     }
 
-    /// Takes finished pages.
+    /// Sends finished pages to the client, or drops them in the pass that only counts. Empties `pages`.
     async fn pass_on(&mut self, pages: &mut Vec<u8>) -> Result<(), Error> {
         self.read.note_progress();
         for blob in pages.chunks(BLOB_BYTES) {
@@ -156,9 +160,9 @@ fn unread() -> Error {
     Error::Exhausted(format!("the client has left, or has read nothing of the snapshot for {} s", TIMEOUT.as_secs()))
 }
 
-/// Writes all buckets but those of keys and leases. All pairs stand under the revision `at`.
+/// Writes all buckets except those of keys and leases. `at` is the revision under which all keys were written.
 pub(super) fn write_rest(writer: &mut Writer, at: i64, policy: &Policy) {
-    // Above `at`, or a watch from there would get all pairs as events.
+    // Mark the file as compacted above `at`. Otherwise a watch from `at` would get all keys as events.
     COMPACTIONS.into_iter().for_each(|name| writer.put(name, revision_key(at + 1, 0)));
     writer.end_bucket(layout::RECORDS);
     writer.put(AUTH_ENABLED, vec![u8::from(policy.enabled)]);
@@ -171,7 +175,8 @@ pub(super) fn write_rest(writer: &mut Writer, at: i64, policy: &Policy) {
         options: Some(UserAddOptions { no_password: user.password.is_none() }),
     };
     let mut users = BTreeMap::from_iter(policy.users.iter().map(|(name, user)| (name.as_str(), saved(name, user))));
-    // With rights on, etcd ends its leases in the name of this user.
+    // With authentication on, etcd revokes expired leases in the name of the user root, so the file must have that
+    // user.
     if policy.enabled {
         let root = saved(ROOT, &User { roles: [ROOT.to_owned()].into(), ..User::default() });
         users.entry(ROOT).or_insert(SavedUser { password: ONLY_FOR_ETCD.into(), ..root });

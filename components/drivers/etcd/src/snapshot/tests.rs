@@ -1,4 +1,4 @@
-//! The writer and the reader of the file. Real files of etcd are in the tests of the whole system.
+//! Tests of the writer and the reader of etcd's snapshot file. The whole-system tests use files of a real etcd.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,7 +18,7 @@ use super::writer::{PAGE_BYTES, Writer};
 use super::{SnapshotFile, Source};
 use crate::permission_of;
 
-/// Counts the bytes that are read.
+/// A file in memory that counts the bytes that are read from it.
 struct InMemory(Vec<u8>, AtomicU64);
 
 impl Source for InMemory {
@@ -62,7 +62,7 @@ fn policy() -> Policy {
     Policy { enabled: true, users, roles: [("r".into(), vec![grant])].into(), ..Policy::default() }
 }
 
-/// A file with one change in each revision, and the lease 1. A pair with the version 0 is a delete.
+/// Builds a file with one change in each revision, and with the lease 1. A pair with the version 0 is a delete.
 fn pages_with(changes: &[KeyValue]) -> Vec<u8> {
     let mut writer = Writer::default();
     for (revision, pair) in (2..).zip(changes) {

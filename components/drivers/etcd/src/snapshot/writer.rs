@@ -1,4 +1,5 @@
-//! Writes a file of bbolt as a stream. It keeps only the open node of each level of a tree.
+//! Writes a file of bbolt (etcd's storage engine) as a stream. Each bucket is a B+ tree, which is built from the leaves
+//! up, so only the open node of each level is in memory.
 
 use std::collections::BTreeMap;
 
@@ -9,15 +10,16 @@ use super::layout::{
 };
 
 pub const PAGE_BYTES: usize = 4096;
-/// A node takes several pages, or values of a few kilobytes would leave much of each page empty. etcd splits a node
-/// when it changes it.
+/// The target size of a node. With only one page for each node, values of a few kilobytes would leave much of each page
+/// empty. etcd splits a large node when it changes it.
 const NODE_BYTES: usize = 8 * PAGE_BYTES;
-/// The two meta pages come first.
+/// The number of the first data page. The two meta pages come before it.
 const FIRST_PAGE: u64 = 2;
-/// etcd finds the free pages by itself.
+/// The page number that says that the file has no free list. etcd then finds the free pages by itself.
 const NO_FREE_LIST: u64 = u64::MAX;
 
-/// What the meta pages say. It is known only at the end, so a stream needs a first run that only counts.
+/// The root page and the number of pages, which the meta pages at the start of the file must name. They are known only
+/// at the end, so a caller that streams the file needs a first pass that only counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Extent {
     root: u64,
@@ -25,7 +27,7 @@ pub struct Extent {
 }
 
 impl Extent {
-    /// The start of the file.
+    /// Returns the two meta pages, which are the start of the file.
     pub fn meta_pages(self) -> Vec<u8> {
         let mut out = Vec::new();
         for page in 0..FIRST_PAGE {
@@ -47,7 +49,7 @@ fn put_header(out: &mut Vec<u8>, page: u64, kind: u16, elements: usize, further_
     out.put_u32_le(further_pages as u32);
 }
 
-/// A pair in a leaf, or in a branch a child with its first key.
+/// An entry of a node. In a leaf it is a key-value pair, and in a branch a child page with its first key.
 struct Element {
     key: Bytes,
     value: Bytes,
@@ -66,10 +68,10 @@ struct Node {
     bytes: usize,
 }
 
-/// Takes one bucket after the other, and the pairs of each in the order of their keys.
+/// Builds the pages of a file. The caller adds one bucket after the other, and the pairs of each in key order.
 #[derive(Default)]
 pub struct Writer {
-    /// The finished pages behind the meta pages. The caller takes them away.
+    /// The finished pages, without the meta pages. The caller drains this buffer.
     pub out: Vec<u8>,
     written_pages: u64,
     /// The open nodes, from the leaf up.
@@ -84,13 +86,13 @@ impl Writer {
         self.add(0, Element { key: key.into(), value: value.into(), child: 0 });
     }
 
-    /// The pairs since the last call are a bucket.
+    /// Ends a bucket, which consists of the pairs that were put since the last call.
     pub fn end_bucket(&mut self, name: &'static str) {
         let root = self.end_tree();
         self.buckets.insert(name, root);
     }
 
-    /// Writes the list of the buckets.
+    /// Writes the root bucket, which lists all other buckets, and returns what the meta pages need.
     pub fn finish(&mut self) -> Extent {
         self.flags = IS_BUCKET;
         for (name, root) in std::mem::take(&mut self.buckets) {
@@ -109,7 +111,8 @@ impl Writer {
         let node = &mut self.levels[level];
         node.bytes += element.bytes();
         node.elements.push(element);
-        // bbolt demands two children of each branch, also of the last one.
+        // bbolt requires at least two children in each branch. So a full branch leaves two for the next one, which may
+        // be the last.
         let least = if level == 0 { 1 } else { 2 };
         if HEADER_BYTES + node.bytes > NODE_BYTES && node.elements.len() >= 2 * least {
             let kept = node.elements.split_off(node.elements.len() - least);
@@ -119,7 +122,7 @@ impl Writer {
         }
     }
 
-    /// Writes the open nodes, and gives the root page.
+    /// Writes the open nodes, and returns the root page.
     fn end_tree(&mut self) -> u64 {
         let mut level = 0;
         loop {
@@ -134,7 +137,7 @@ impl Writer {
         }
     }
 
-    /// Writes a node, and gives the element for its parent.
+    /// Writes a node, and returns the element that links to it from its parent.
     fn write(&mut self, level: usize, elements: &[Element]) -> Element {
         let page = FIRST_PAGE + self.written_pages;
         let pages = (HEADER_BYTES + elements.iter().map(Element::bytes).sum::<usize>()).div_ceil(PAGE_BYTES);
