@@ -55,7 +55,9 @@ impl Audit {
         let mut caller = (name(of), of.caller.address.map(|address| address.ip()));
         let line = (call(of), cause.to_string());
         let mut all = self.refusals.lock();
-        if let Some(runtime) = self.runtime.as_ref().filter(|_| all.is_empty()) {
+        if all.is_empty()
+            && let Some(runtime) = &self.runtime
+        {
             runtime.spawn(Arc::clone(self).sum_up());
         }
         if all.len() >= MAX_CALLERS && !all.contains_key(&caller) {

@@ -90,7 +90,10 @@ impl Judge {
 pub(crate) fn claim_connection(extensions: &Extensions, user: &Arc<str>) -> Result<(), String> {
     let Some(connection) = extensions.get::<net::Caller>() else { return Ok(()) };
     let login = connection.notes::<Login>();
-    let Some(connections) = login.connections.get().filter(|_| login.user.get().is_none()) else { return Ok(()) };
+    let Some(connections) = login.connections.get() else { return Ok(()) };
+    if login.user.get().is_some() {
+        return Ok(());
+    }
     let access = connections.judge.access(connection.at_port(connections.port), Uri::from_static("/"));
     let holder = connections.holder(&access, Some(user));
     if holder != connections.holder(&access, None) {
@@ -105,7 +108,10 @@ impl Connections {
     /// Also a server that does not know the present policy goes by its copy.
     fn holder(&self, access: &Access, login: Option<&Arc<str>>) -> Holder {
         let rules = self.judge.rules();
-        let Some(caller) = access.caller().filter(|_| rules.policy().enabled) else { return Holder::Root };
+        if !rules.policy().enabled {
+            return Holder::Root;
+        }
+        let Some(caller) = access.caller() else { return Holder::Root };
         let shown = rules.rights_of(caller);
         match login.or(shown.shared_user()).and_then(|name| Some((name, rules.policy().users.get(&**name)?))) {
             Some((_, user)) if user.roles.contains(rights::ROOT) => Holder::Root,
@@ -136,7 +142,7 @@ impl Connections {
         }
         let has_passwords = || self.judge.rules().policy().users.values().any(|user| user.password.is_some());
         let may_log_in = self.port == Port::Etcd && has_passwords();
-        let share = may_log_in.then(|| self.shares.take(Some(&NO_LOGIN.into()), 1).ok()).flatten();
+        let share = if may_log_in { self.shares.take(Some(&NO_LOGIN.into()), 1).ok() } else { None };
         let machine = access.caller().and_then(|caller| Some(caller.address?.ip()));
         let mut strangers = self.strangers.lock();
         let has_room = share.is_some() || strangers.count < self.shares.most().div_ceil(SHARE_OF_STRANGERS);
@@ -212,7 +218,9 @@ impl Place {
 
 impl Drop for Place {
     fn drop(&mut self) {
-        self.stranger.and_then(|stranger| self.connections.strangers.lock().remove(stranger));
+        if let Some(stranger) = self.stranger {
+            self.connections.strangers.lock().remove(stranger);
+        }
     }
 }
 

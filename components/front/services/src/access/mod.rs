@@ -92,10 +92,17 @@ impl Access {
     /// Takes a part of a bound for the caller (J19). The audit has a user's denial.
     pub(crate) fn take(&self, shares: &Shares, count: usize) -> Result<Share, Denial> {
         let user = self.rights().limited_user();
-        self.issuer().into_iter().filter(|_| user.is_some()).for_each(|judge| judge.report(shares));
-        // The sentence has counts, which would keep the audit from summing its repeats.
-        let audit = |_: &Denial| self.audit_refusal(&format!("the user has its share of the {}", shares.what()));
-        shares.take(user, count).inspect_err(|denial| user.into_iter().for_each(|_| audit(denial)))
+        if user.is_some()
+            && let Some(judge) = self.issuer()
+        {
+            judge.report(shares);
+        }
+        let share = shares.take(user, count);
+        if user.is_some() && share.is_err() {
+            // The sentence has counts, which would keep the audit from summing its repeats.
+            self.audit_refusal(&format!("the user has its share of the {}", shares.what()));
+        }
+        share
     }
 
     /// Takes the newest policy, and says whether that is another one. A stream calls it before each message (J7).

@@ -57,7 +57,9 @@ pub(crate) fn note_origin<B>(request: &mut Request<B>) {
     }
     let mut access = Access::of(request.extensions());
     // With TLS, the guard has decided whether to believe this header.
-    if let Some(caller) = headers.get(CALLER).filter(|_| access.0.is_none()).and_then(decode_caller) {
+    if access.0.is_none()
+        && let Some(caller) = headers.get(CALLER).and_then(decode_caller)
+    {
         access.1 = Some(Client::at(caller.address.map(|address| address.ip())));
     }
     let access = access.named(headers);

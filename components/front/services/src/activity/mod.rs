@@ -143,6 +143,7 @@ impl<'a> Running<'a> {
 
     /// Reports the request, and gives its time.
     pub(crate) fn end(&mut self, answer_bytes: usize, error: Option<&dyn Display>) -> Duration {
+        assert!(!self.has_ended, "a request is reported once");
         self.has_ended = true;
         self.report.bytes += answer_bytes;
         // An obstacle may also be a record of a lease, which no client knows.

@@ -151,8 +151,9 @@ impl Service {
         let token = shown.map(|shown| Bytes::copy_from_slice(shown.strip_prefix(b"Bearer ").unwrap_or(shown)));
         let caller = rights::Caller { token, ..net::Caller::at(Port::Etcd, request.extensions()) };
         let admitted = self.auth.judge.admit(caller, request.method(), path).map(|access| access.named(headers));
-        if let Some(user) =
-            admitted.as_ref().ok().filter(|_| shown.is_some()).and_then(|access| access.rights().shared_user())
+        if shown.is_some()
+            && let Ok(access) = &admitted
+            && let Some(user) = access.rights().shared_user()
         {
             claim_connection(request.extensions(), user).map_err(|sentence| status(&Error::Exhausted(sentence)))?;
         }
@@ -255,7 +256,9 @@ impl Service {
             },
             Ok((_, Err(busy))) => Err(Error::of_bound(busy)),
         };
-        if let Some(key) = compared.as_ref().filter(|_| answer.as_ref().is_ok_and(C::is_conflict)) {
+        if let Some(key) = &compared
+            && answer.as_ref().is_ok_and(C::is_conflict)
+        {
             running.lose_at(key);
         }
         let answer = answer.map(|answer| finish(wire, answer));
@@ -403,10 +406,19 @@ fn watch(service: Arc<Service>, caller: Caller, request: Request) -> BoxFuture<'
     // A request without sense ends the stream, and the client gets the reason.
     let (failure, failed) = futures::channel::oneshot::channel();
     let failure = Mutex::new(Some(failure));
-    let requests = streamed(&service, wire, request).filter_map(move |message| {
+    let decode = move |message: Result<(Bytes, u64), Status>| {
         let request = message.and_then(|(message, _)| wire.decode::<pb::WatchRequest>(message));
-        ready(request.map_err(|status| failure.lock().take().map(|failure| failure.send(status))).ok())
-    });
+        match request {
+            Ok(request) => Some(request),
+            Err(status) => {
+                if let Some(failure) = failure.lock().take() {
+                    let _ = failure.send(status);
+                }
+                None
+            }
+        }
+    };
+    let requests = streamed(&service, wire, request).map(decode).filter_map(ready);
     let stream = service.member.front.watch(requests.boxed(), requires_leader).judged(Box::new(access.clone()));
     // A watch has a longer patience of its own, because "no leader" ends it for good (E6).
     let stopped = service.member.dismissal(false);

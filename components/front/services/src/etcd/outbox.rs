@@ -243,7 +243,9 @@ impl Share<'_> {
                 self.lacking = bytes;
                 return false;
             };
-            self.permit.take().into_iter().for_each(|permit| more.merge(permit));
+            if let Some(permit) = self.permit.take() {
+                more.merge(permit);
+            }
             self.permit = Some(more);
         }
         self.used += bytes;

@@ -127,7 +127,7 @@ calls! { |request, check, access, budget, member, front, owners, auth|
     LeaseTimeToLiveRequest -> pb::LeaseTimeToLiveResponse, Lease, owners.time_to_live(access, request, budget),
         list if request.keys;
     LeaseLeasesRequest -> pb::LeaseLeasesResponse, Lease,
-        front.leases(access.rights().user().filter(|_| !access.rights().is_root()), budget), list if true;
+        front.leases(if access.rights().is_root() { None } else { access.rights().user() }, budget), list if true;
     MemberListRequest -> pb::MemberListResponse, Other, member.members(request);
     StatusRequest -> pb::StatusResponse, Other, member.status().map(Ok);
     AlarmRequest -> pb::AlarmResponse, Other, ready(member.alarms(request)),

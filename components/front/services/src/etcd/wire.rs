@@ -130,7 +130,8 @@ impl Wire {
             // refusal.
             let may_end = buffer.trim_ascii_end().ends_with(b"}") || buffer.len() < 1024 || is_full;
             let mut values = Deserializer::from_slice(buffer).into_iter::<IgnoredAny>();
-            return match may_end.then(|| values.next()).flatten() {
+            let first = if may_end { values.next() } else { None };
+            return match first {
                 Some(Ok(_)) => {
                     let length = values.byte_offset();
                     Ok(Some(buffer.split_to(length).freeze()))

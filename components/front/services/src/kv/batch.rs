@@ -299,6 +299,7 @@ where
     }
 
     fn take_message(&mut self, message: BatchCommandsRequest) -> Result<(), Status> {
+        assert_eq!(self.waiting.len(), 0, "all requests of a message begin before the next message is read");
         let (requests, ids) = (message.requests, message.request_ids);
         if requests.len() != ids.len() {
             let counts = format!("{} requests came with {} ids: each needs its own", requests.len(), ids.len());

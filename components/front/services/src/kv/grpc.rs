@@ -49,7 +49,7 @@ where
             // A store of release 0.3 would see only the certificate of this store.
             let caller = net::Caller::at(rights::Port::Main, request.extensions());
             let is_read_only = caller.identity.certificate().is_some_and(|shown| shown.is_read_only);
-            let forwarder = self.forwarder.clone().filter(|_| !is_read_only);
+            let forwarder = if is_read_only { None } else { self.forwarder.clone() };
             let answer = async move {
                 match forwarder {
                     Some(forwarder) => Ok(forwarder.forward(&host, request).await),

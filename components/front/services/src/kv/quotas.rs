@@ -29,7 +29,10 @@ pub(super) fn refusal(rules: &Rules, request: &Request) -> Option<Result<Answer,
     let judge = |key: &[u8], start_ts| {
         // A renewal or a revoke rewrites the countdown of its lease.
         let is_countdown = || rules.policy().split_record(key).is_some_and(|(_, rest)| rest.starts_with(b"r/"));
-        rules.full_prefixes().judge_begun(key, start_ts).err().filter(|_| !is_countdown())
+        match rules.full_prefixes().judge_begun(key, start_ts) {
+            Err(reason) if !is_countdown() => Some(reason),
+            _ => None,
+        }
     };
     let judge_puts = |mutations: &[Mutation], start_ts| {
         mutations.iter().filter(|it| matches!(it.op(), Op::Put | Op::Insert)).find_map(|put| judge(&put.key, start_ts))

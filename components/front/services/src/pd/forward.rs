@@ -167,9 +167,11 @@ impl Conversation {
         A: Send + 'static,
         F: Future<Output = Result<A, Status>> + Send,
     {
-        let relay = self.bridge.relay().filter(|_| !self.is_forwarded);
         let first = here().await;
-        let Some(relay) = relay.filter(|_| first.as_ref().is_err_and(is_unavailable)) else { return first };
+        if self.is_forwarded || !first.as_ref().is_err_and(is_unavailable) {
+            return first;
+        }
+        let Some(relay) = self.bridge.relay() else { return first };
         let attempt = |channel: Option<Channel>| -> BoxFuture<'_, Result<Result<A, Status>, Miss>> {
             let here = &here;
             Box::pin(async move {

@@ -80,7 +80,10 @@ impl Watched {
         let is_watched = matches!(request.uri().path(), "/pdpb.PD/Tso" | "/pdpb.PD/GetRegion")
             && USER_AGENTS.iter().any(|name| agent.starts_with(name.as_bytes()))
             && !request.headers().contains_key(FORWARDED);
-        let caller = request.extensions().get::<Caller>().filter(|_| is_watched)?;
+        if !is_watched {
+            return None;
+        }
+        let caller = request.extensions().get::<Caller>()?;
         Some(Self { ip: caller.ip()?, notes: caller.notes(), misled })
     }
 

@@ -78,9 +78,11 @@ fn until_it_leaves(call: Call) -> impl Future<Output = ()> {
         WANTS_TASK.set(Some(false));
         let polled = call.as_mut().map_or(Poll::Ready(()), |call| call.poll_unpin(task));
         let leaves = WANTS_TASK.take() == Some(true) && polled.is_pending();
-        let Some(call) = call.take_if(|_| leaves) else { return polled };
-        tokio::spawn(call);
-        Poll::Ready(())
+        if leaves && let Some(call) = call.take() {
+            tokio::spawn(call);
+            return Poll::Ready(());
+        }
+        polled
     })
 }
 

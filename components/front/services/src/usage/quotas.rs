@@ -101,8 +101,10 @@ impl Reclaimer {
         let size = || store.engines().state.approximate_bytes(&range).unwrap_or(u64::MAX);
         let before = size();
         let outcome = if before <= MAX_COMPACTED_BYTES { store.compact(&range) } else { Ok(()) };
-        let in_vain = last.filter(|_| size() > before - before / 100);
-        let pause = in_vain.map_or(MIN_PAUSE, |last| (2 * last.pause).min(MAX_PAUSE));
+        let pause = match last {
+            Some(last) if size() > before - before / 100 => (2 * last.pause).min(MAX_PAUSE),
+            _ => MIN_PAUSE,
+        };
         self.compacted.insert(prefix.clone(), Compacted { deletes, pause, due: began + pause });
         self.pause_end = Some(Instant::now() + (PAUSE_FACTOR * began.elapsed()).max(MIN_PAUSE));
         outcome

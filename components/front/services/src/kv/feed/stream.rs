@@ -30,6 +30,7 @@ use crate::notices::judge_watch;
 const OPENING: Duration = Duration::from_secs(4);
 /// A stream that gRPC has not polled for so long gives its reader up, with the reader's memory and its subscriptions.
 const UNREAD: Duration = Duration::from_secs(5);
+const _: () = assert!(OPENING.as_millis() < UNREAD.as_millis(), "a stream that opens must not count as unread");
 /// The same for a reader with a loan, whose plan has cost a scan.
 const UNREAD_WITH_LOAN: Duration = Duration::from_secs(60);
 /// A stream keeps its history for so many life times after its last poll. Its client may be at work on a full window.

@@ -62,7 +62,11 @@ impl Answers {
     /// Gives up the answers of clients that have stopped reading. False when there are none.
     fn drop_stalled(&self, now: Instant) -> bool {
         let unsent = self.unsent.lock();
-        unsent.iter().filter(|entry| entry.give_up(now)).count() > 0
+        let mut has_dropped = false;
+        for entry in unsent.iter() {
+            has_dropped |= entry.give_up(now);
+        }
+        has_dropped
     }
 }
 

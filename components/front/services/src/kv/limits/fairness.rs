@@ -275,7 +275,10 @@ impl Drop for Turn {
         load.requests -= 1;
         load.bytes -= self.bytes;
         let age = (load.period - self.period) as usize;
-        load.running.get_mut(age).into_iter().for_each(|running| *running -= self.units);
+        if let Some(running) = load.running.get_mut(age) {
+            assert!(*running >= self.units, "a running request counts in the period in which it began");
+            *running -= self.units;
+        }
         if let Some(mean) = &mut load.scan_ms {
             *mean = (3 * *mean + now_ms().saturating_sub(self.began)) / 4;
         }

@@ -180,7 +180,10 @@ impl Incoming {
 fn next_message(came: &mut BytesMut) -> Option<Bytes> {
     let head = came.first_chunk::<HEAD_BYTES>()?;
     let bytes = HEAD_BYTES + length(head);
-    (came.len() >= bytes).then(|| came.split_to(bytes).freeze())
+    if came.len() < bytes {
+        return None;
+    }
+    Some(came.split_to(bytes).freeze())
 }
 
 /// Appends a message to `ready` as it was before it was packed.

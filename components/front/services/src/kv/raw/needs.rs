@@ -46,7 +46,9 @@ fn judge_write(access: &Access, command: &Command) -> Result<(), Refusal> {
 /// Cuts an open range of a scan to the prefix of a confined user (J11). A scan beside the prefix becomes an empty
 /// range at the prefix, so it still needs a right there.
 pub(in crate::kv) fn confine(rights: &Rights, range: &mut KeyRange) {
-    if let Some(prefix) = rights.confinement().filter(|_| range.start.is_empty() || range.end.is_empty()) {
+    if let Some(prefix) = rights.confinement()
+        && (range.start.is_empty() || range.end.is_empty())
+    {
         let cut = range.intersect(prefix);
         *range = if cut.is_empty() { KeyRange::new(prefix.start.clone(), prefix.start.clone()) } else { cut };
     }

@@ -123,7 +123,8 @@ impl RawRequest for RawCasRequest {
         let expected = (!self.previous_not_exist).then_some(self.previous_value);
         let value = (!self.delete).then_some(self.value);
         let command = apply::build::compare_and_swap(column_family(&self.cf)?, self.key, expected, value);
-        Ok(Plan::write(with_ttls(command, once(self.ttl).filter(|_| !self.delete)), compared))
+        let command = if self.delete { command } else { with_ttls(command, once(self.ttl)) };
+        Ok(Plan::write(command, compared))
     }
 }
 

@@ -195,6 +195,6 @@ impl Parts {
 
 impl Submission {
     pub(super) fn deadline(&self) -> Instant {
-        self.call.deadline.unwrap_or(Instant::ORIGIN)
+        self.call.deadline.expect("`call_layer` gives each submission a deadline")
     }
 }

@@ -117,11 +117,9 @@ impl Evaluator {
             return None;
         }
         let outcome = quotas::refusal(&rules, request)?;
-        outcome
-            .as_ref()
-            .err()
-            .into_iter()
-            .for_each(|error| InFlight::new(self, messages::describe(request).0).fail(error));
+        if let Err(error) = &outcome {
+            InFlight::new(self, messages::describe(request).0).fail(error);
+        }
         Some(outcome)
     }
 
@@ -147,7 +145,7 @@ impl Evaluator {
                 return deliver(Err(error), None, access);
             }
         };
-        let subject = request.subject().filter(|_| !is_background).map(|(kind, key)| (kind, key.cloned()));
+        let subject = if is_background { None } else { request.subject().map(|(kind, key)| (kind, key.cloned())) };
         let has_inner = matches!(request, Request::Command(_) | Request::DeleteRange(_));
         let reservation = messages::may_answer_much(&request).then(|| self.answers.reserve());
         let budget = reservation.clone().map(|reservation| reservation as Arc<dyn MemoryBudget>);
@@ -177,7 +175,9 @@ impl Evaluator {
     }
 
     fn submit(self: &Arc<Self>, submission: Submission) {
-        if let Some(transactions) = self.transactions.as_ref().filter(|_| self.store().kind() == ClusterKind::TXN) {
+        if let Some(transactions) = &self.transactions
+            && self.store().kind() == ClusterKind::TXN
+        {
             return self.enter(transactions, submission);
         }
         let evaluator = Arc::clone(self);

@@ -51,9 +51,9 @@ impl Layers for LayersService {
                 String::from_iter(space.chars().take(rights::MAX_NAME_BYTES))
             ))
         };
-        let hello = match self.0.transactions.as_ref().filter(|_| store.kind() != ClusterKind::Raw) {
-            Some(transactions) => transactions.hello(space).ok_or_else(unknown)?,
-            None => HelloResponse::default(),
+        let hello = match &self.0.transactions {
+            Some(transactions) if store.kind() != ClusterKind::Raw => transactions.hello(space).ok_or_else(unknown)?,
+            _ => HelloResponse::default(),
         };
         Ok(Response::new(HelloResponse { protocol: PROTOCOL, kind: store.kind().name().to_owned(), ..hello }))
     }
@@ -96,7 +96,9 @@ impl Evaluator {
             Ok(request) => {
                 let counter = is_from_store.then(|| self.metrics.from_stores[describe(&request).0].clone());
                 self.call_as(access, request, conditions, move |outcome, reservation| {
-                    counter.into_iter().for_each(|counter| counter.inc());
+                    if let Some(counter) = counter {
+                        counter.inc();
+                    }
                     deliver(wire::response(outcome.map(|answer| answer.encode())), reservation);
                 });
             }

@@ -62,7 +62,8 @@ impl ClientLeases {
                 let leases = Leases::new(&self.client, self.store.ident().cluster, prefix.clone());
                 let is_awaited = self.reapers.lock().get(&prefix).map(Option::is_none);
                 if is_awaited == Some(true) || is_awaited.is_none() && self.may_have_records(&leases).await {
-                    let shown = metrics.take_if(|_| self.prefix_of(DEFAULT_SPACE).as_ref() == Some(&prefix));
+                    let is_default = self.prefix_of(DEFAULT_SPACE).as_ref() == Some(&prefix);
+                    let shown = if is_default { metrics.take() } else { None };
                     let metrics =
                         shown.unwrap_or_else(|| LeaseMetrics::new(&Registry::new(), self.store.ident().store));
                     let logger = logger.new(o!("prefix" => String::from_utf8_lossy(&prefix).into_owned()));
@@ -141,8 +142,11 @@ impl ClientLeases {
 /// With rights on, only the spaces of the policy: below any other prefix, users could forge records.
 fn reaped(policy: &Policy, setting: &Bytes, former: &[String]) -> BTreeSet<Bytes> {
     let spaces = policy.spaces.iter().filter_map(|name| policy.space_prefix(name));
-    let settings = former.iter().cloned().map(Bytes::from).chain([setting.clone()]);
-    spaces.chain(policy.lease_prefix.clone()).map(Bytes::from).chain(settings.filter(|_| !policy.enabled)).collect()
+    let mut prefixes: BTreeSet<Bytes> = spaces.chain(policy.lease_prefix.clone()).map(Bytes::from).collect();
+    if !policy.enabled {
+        prefixes.extend(former.iter().cloned().map(Bytes::from).chain([setting.clone()]));
+    }
+    prefixes
 }
 
 #[cfg(test)]

@@ -122,7 +122,9 @@ pub(super) fn judge(access: &Access, request: &mut Request, is_from_tikv: bool) 
 
 /// Only a commit and a plain renewal name all keys that they touch (J13).
 fn judge_command(access: &Access, command: &CommandRequest) -> Result<Way, Refusal> {
-    write(access, command.keys.iter().filter(|_| command.is_renewal))?;
+    if command.is_renewal {
+        write(access, &command.keys)?;
+    }
     mutate(access, &command.mutations)?;
     read(access, command.keys.iter().map(|key| Keys::One(key)).chain(command.ranges.iter().map(keys_of)))?;
     let has_privilege = command.is_renewal || command.has_credit || command.passes_full_disk;

@@ -12,8 +12,10 @@ const MAX_AGE: Duration = Duration::from_secs(1);
 /// The answer to `GetStoreSafeTS`. It is zero without transactions or without the oracle, and client-go then keeps its
 /// last one.
 pub(in crate::kv) async fn safe_ts(evaluator: &Evaluator) -> Timestamp {
-    let transactions = evaluator.transactions.as_ref().filter(|_| evaluator.store().kind() == ClusterKind::TXN);
-    let Some(transactions) = transactions else { return Timestamp::ZERO };
+    let Some(transactions) = &evaluator.transactions else { return Timestamp::ZERO };
+    if evaluator.store().kind() != ClusterKind::TXN {
+        return Timestamp::ZERO;
+    }
     let snapshot = transactions.client().with_timeout(MAX_AGE).stale_snapshot(MAX_AGE).await;
     snapshot.map_or(Timestamp::ZERO, |snapshot| snapshot.timestamp())
 }

@@ -142,7 +142,10 @@ impl Evaluator {
                 let snapshot = client.snapshot(Timestamp::ZERO);
                 let may_live = snapshot.lock_resolver().resolve_or_conflict(locks, never_wait).await.is_err();
                 // After "busy" the caller repeats its request.
-                conflict.filter(|_| may_live).map(|conflict| (conflict, None)).ok_or(LOCKED)
+                match conflict {
+                    Some(conflict) if may_live => Ok((conflict, None)),
+                    _ => Err(LOCKED),
+                }
             });
         });
     }
