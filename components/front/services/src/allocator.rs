@@ -1,5 +1,5 @@
-//! The allocator of the program and of the bench. It stands here because the crates above this one are not optimised in
-//! the profile `dev`.
+//! Sets jemalloc as the allocator of the program and of the benches. It is set in this crate, because the crates above
+//! this one are not optimised in the profile `dev`.
 
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;

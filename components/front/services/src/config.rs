@@ -2,23 +2,25 @@
 
 use serde::{Deserialize, Serialize};
 
-/// How much the service takes on, by the budget of memory. What is beyond a bound is answered as busy.
+/// The limits on the work that a store's gRPC service accepts. They follow from the budget of memory. A request beyond
+/// a limit is answered with "busy".
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KvConfig {
-    /// Most requests that the store works on at a time.
+    /// The store works on at most this many requests at a time.
     pub max_requests: usize,
-    /// Most bytes of keys and values to be written that the store works on at a time. One request is always taken.
+    /// The requests in progress write at most this many bytes of keys and values. A single request may be larger.
     pub max_write_bytes: usize,
-    /// The window of each user, while another user is active (J20).
+    /// Each user may have this many requests running while another user is active. Further requests wait (J20).
     pub user_requests: usize,
-    /// Answers that one `BatchCommands` stream has ready, from which on it begins no further request: its client does
-    /// not read.
+    /// A `BatchCommands` stream begins no further request while this many answers wait to be sent, because its client
+    /// does not read.
     pub max_unsent_answers: usize,
-    /// Largest message that is taken, and most of all unfinished ones together, in bytes.
+    /// The size limit of one message, and also of all incomplete messages together.
     pub max_message_bytes: usize,
-    /// Most bytes of large answers that wait for their clients, unless one is alone.
+    /// The large answers that wait for their clients take at most this many bytes. An answer that is alone may take
+    /// more.
     pub max_answer_bytes: usize,
-    /// Most memory of one answer. A larger answer gets a final error.
+    /// One answer takes at most this much memory. A larger answer gets an error that clients do not retry.
     pub max_single_answer_bytes: usize,
 }
 
@@ -36,15 +38,15 @@ impl Default for KvConfig {
     }
 }
 
-/// The service of transactions and watches.
+/// The settings of transactions and watches.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
 pub struct TxnConfig {
     /// What a client's range delete does.
     pub range_deletes: RangeDeletes,
-    /// Most streams of watches at this server.
+    /// This server has at most this many watch streams.
     pub max_watches: usize,
-    /// The prefix of the records of our clients' leases.
+    /// The key prefix below which our Rust clients store the records of their key leases.
     pub lease_prefix: String,
 }
 
@@ -52,11 +54,12 @@ pub struct TxnConfig {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RangeDeletes {
-    /// `Versions` in a cluster with a birth (W21), and `Destroy` in an older one.
+    /// Means `Versions` if the cluster has recorded the timestamp of its creation (its *birth*, W21), and `Destroy` in
+    /// an older cluster.
     Auto,
-    /// It removes all versions and locks at once (T15).
+    /// A range delete removes all versions and locks at once (T15). Watches and log backups do not see it.
     Destroy,
-    /// It deletes each key in a transaction.
+    /// A range delete deletes each key in a transaction, and so leaves versions for watches and log backups.
     Versions,
 }
 

@@ -1,4 +1,4 @@
-//! A failed request at a port that has both gRPC and HTTP.
+//! Builds the response for a failed request at a port that serves both gRPC and plain HTTP.
 
 use axum::Json;
 use axum::http::header::CONTENT_TYPE;
@@ -10,7 +10,8 @@ pub(crate) fn is_grpc(request: &HeaderMap) -> bool {
     request.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }
 
-/// An error in the protocol of the request with these headers: gRPC, or HTTP with a JSON string.
+/// Returns an error in the protocol that the request's headers show: a gRPC status, or an HTTP status with a JSON
+/// string.
 pub fn failure(request: &HeaderMap, status: &Status) -> Response {
     if is_grpc(request) {
         return status.clone().into_http();

@@ -1,4 +1,5 @@
-//! `grpc.health.v1.Health`. client-go asks it after any failed call, and does not come back to a store without it.
+//! The gRPC health service, `grpc.health.v1.Health`. client-go calls it after any failed call, and does not use the
+//! store again until it answers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,10 +13,10 @@ use store::{StoreHandle, StoreState};
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 
-/// How often a watched state is looked at.
+/// A `Watch` call checks the health at this interval.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Whether the process serves at this moment.
+/// A function that returns whether the process serves at this moment.
 type Probe = dyn Fn() -> BoxFuture<'static, bool> + Send + Sync;
 
 /// Tells whether the services of a process serve.
@@ -25,13 +26,14 @@ pub struct HealthService {
     serves: Arc<Probe>,
 }
 
-/// The health of a store: it serves when its state is [`StoreState::Serving`].
+/// Returns the health service of a store. The store is healthy while its state is [`StoreState::Serving`].
 pub fn service(store: StoreHandle) -> HealthServer {
     HealthService::server(&["tikvpb.Tikv"], move || future::ready(store.state() == StoreState::Serving).boxed())
 }
 
 impl HealthService {
-    /// The health of these services, and of the process as a whole (the empty name), as `serves` finds it.
+    /// Returns a health service that answers by `serves`, for the listed services and for the whole process (the empty
+    /// name).
     pub(crate) fn server(
         services: &'static [&'static str],
         serves: impl Fn() -> BoxFuture<'static, bool> + Send + Sync + 'static,
@@ -69,7 +71,7 @@ impl Health for HealthService {
         Ok(Response::new(response(self.status(service).await)))
     }
 
-    /// The state now, and each time that it changes.
+    /// Streams the present health, and then each change of it.
     async fn watch(
         &self,
         request: Request<HealthCheckRequest>,

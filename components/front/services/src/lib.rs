@@ -1,7 +1,13 @@
-//! The path of a request through a server: the gRPC services of a store and of the coordinator, and the etcd port.
+//! The path of a request through a server: the gRPC services of a store and of the coordinator (PD), and the etcd port.
+//!
+//! A store's handle takes commands and answers by callbacks, but clients speak TiKV's or etcd's protocol. This crate
+//! lies between the two. For example, a `RawPut` arrives at the main port. This crate checks the caller's rights,
+//! counts the request against the server's limits, passes a command to the store, and turns the outcome into the
+//! message that TiKV's clients expect.
 //!
 //! The crate `server` puts these parts together, and is not optimised in the profile `dev`. A generic or `async`
-//! function is compiled in its caller's crate. So `server` reaches the path of a request only by plain functions.
+//! function is compiled in its caller's crate. So `server` reaches the path of a request only by plain functions, which
+//! are compiled here with optimisation.
 //!
 //! Invariants:
 //! - Invalid data from the network cause an error, never a crash.

@@ -1,8 +1,11 @@
-//! The service `raftyard.feed.Notices`: a server runs the readers of its clients' watches of raw keys, for the whole
-//! cluster (W17).
+//! The service `raftyard.feed.Notices`, which serves watches of raw keys (W17).
 //!
-//! A reader runs only while its stream has room. So a client that reads nothing keeps one answer of each store, and one
-//! read of values.
+//! For each stream, this server runs a *reader* that polls the stores of the whole cluster. The reader produces
+//! *notices*. A notice has a changed key with its value, or tells the client to *rescan* a range whose changes may have
+//! been missed.
+//!
+//! A reader runs only while gRPC has room to send on its stream. So for a client that reads nothing, the server holds
+//! at most one answer of each store, and one batch of values.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,15 +32,15 @@ use types::{ClusterKind, ColumnFamily, Instant, KeyRange, RequestError, StoreId}
 use crate::access::{Access, denied};
 use crate::activity::{self, Activity};
 
-/// The most streams of one server.
+/// A server has at most this many streams.
 const MAX_STREAMS: usize = 1024;
 /// The largest request: two keys, and a few more bytes.
 const MAX_REQUEST_BYTES: usize = 64 << 10;
-/// A stream ends when a key has had no leader for so long. Another server may reach one.
+/// A stream ends when the region of a watched key has had no leader for this time. Another server may reach the leader.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// After so long without a notice the client gets an empty one.
+/// After this time without a notice, the client gets an empty one.
 const SILENCE: Duration = Duration::from_secs(1);
-/// One page of a rescan's pairs has at most so many, and aims at so many bytes.
+/// The pairs of a rescan are read in pages. A page has at most `MAX_PAGE_PAIRS` pairs, and aims at `PAGE_BYTES`.
 const MAX_PAGE_PAIRS: usize = 1024;
 const PAGE_BYTES: usize = 1 << 20;
 
@@ -48,7 +51,7 @@ pub(crate) struct NoticesService {
     activity: Arc<Activity>,
 }
 
-/// The cluster over gRPC.
+/// The reader's access to the stores and the coordinator, over gRPC.
 struct Cluster {
     store: StoreHandle,
     pd: PdClient,
@@ -56,7 +59,7 @@ struct Cluster {
     raw: RawClient,
 }
 
-/// The service of a store.
+/// Creates the service for a store.
 pub fn service(store: StoreHandle, pd: PdClient, clock: Arc<dyn Clock>, activity: Arc<Activity>) -> NoticesServer {
     let links = GrpcLinks::new(pd.clone(), clock).of_store(store.ident().store);
     let raw = RawClient::new(pd.clone(), ClientConfig::default());
@@ -77,7 +80,8 @@ impl Notices for NoticesService {
         judge_watch(&mut access, &range)?;
         let family: ColumnFamily = cf.parse().map_err(|error| Status::invalid_argument(format!("{error}")))?;
         let store = self.cluster.store.clone();
-        // A watch only reads, and so leaves an open cluster undecided (T21).
+        // A watch only reads. So it does not decide the kind (raw or transactional) of a cluster that has none yet
+        // (T21).
         if let kind @ ClusterKind::Layer(_) = store.kind() {
             return Err(Status::failed_precondition(format!("this cluster is of kind {kind}: use raftyard.feed.Feed")));
         }
@@ -100,7 +104,7 @@ impl Notices for NoticesService {
                 Ok(Some((feed::Notice { kind: notice.and_then(kind_of) }, (notices, place))))
             }
         });
-        // A revocation ends the stream at its next message, which may be an empty one (J7).
+        // If the caller loses its rights, the stream ends at its next message, which may be an empty one (J7).
         let activity = Arc::clone(&self.activity);
         let judged = messages.map(move |message: Result<feed::Notice, Status>| {
             if let Ok(feed::Notice { kind: Some(Kind::Changed(ChangedKey { key, value })) }) = &message {
@@ -113,13 +117,15 @@ impl Notices for NoticesService {
     }
 }
 
-/// Judges a watch of the main port by the present policy: at its start, and before each message (J7).
+/// Checks by the present policy that the caller may read the range of a watch at the main port. A watch calls this at
+/// its start and before each message (J7).
 pub(crate) fn judge_watch(access: &mut Access, range: &KeyRange) -> Result<(), Status> {
     access.refresh();
     access.judge(Need::Read(range.into())).map_err(denied)
 }
 
-/// A notice, and after a rescan the pairs of its range. The reader reads its next value only after the last of them.
+/// Returns a stream with the notice. After a rescan notice, the stream also has the present pairs of that range. The
+/// reader reads its next value only after the last of these pairs, so an older value never follows a newer one.
 fn and_pairs(raw: RawClient, notice: Notice) -> BoxStream<'static, Result<Notice, Error>> {
     let range = if let Notice::Rescan(range) = &notice { Some(range.clone()) } else { None };
     let pages = stream::try_unfold((range, 1), move |(rest, limit): (_, usize)| {
@@ -131,7 +137,7 @@ fn and_pairs(raw: RawClient, notice: Notice) -> BoxStream<'static, Result<Notice
                     let largest = pairs.iter().map(|(key, value)| key.len() + value.len()).max().unwrap_or(1);
                     (pairs, rest, (PAGE_BYTES / largest.max(1)).clamp(1, MAX_PAGE_PAIRS).min(8 * limit))
                 }
-                // The answer may have been too large.
+                // The answer may have been too large. Try again with one pair.
                 Err(ClientError::Refused { .. }) if limit > 1 => (Vec::new(), Some(range), 1),
                 Err(error) => return Err(error_of(error)),
             };

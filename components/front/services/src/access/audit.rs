@@ -1,4 +1,5 @@
-//! The lines of the log about commands, changes of the policy, refusals and failed logins. They pass at any level.
+//! The audit log: lines about administrators' commands, changes of the RBAC policy, refusals and failed logins. They go
+//! to the server's log, whatever its level is.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -14,27 +15,29 @@ use tokio::time::sleep;
 
 use super::Admitted;
 
-/// Repeats are summed for so long.
+/// Repeats of a refusal are counted for this time, and then reported in one line.
 const PERIOD: Duration = Duration::from_secs(10);
-/// The most callers with lines of their own in one period, and the most lines of each. A caller that floods the audit
-/// must not hide the others.
+/// In one period, at most `MAX_CALLERS` callers get lines of their own, and each gets at most `MAX_LINES`. The limit is
+/// for each caller, so that one who floods the audit log does not hide the others.
 const MAX_CALLERS: usize = 256;
 const MAX_LINES: usize = 16;
-/// A line shows so many characters of a path.
+/// A line shows at most this many characters of a request's path.
 const MAX_CALL_CHARS: usize = 100;
 
 pub(super) struct Audit {
     logger: Logger,
-    /// A refusal may come from a thread of the store, which has no timer.
+    /// Runs the timer that ends a period. The handle is kept because a refusal may come from a thread of the store,
+    /// which is outside of Tokio.
     runtime: Option<Handle>,
-    /// The refusals of this period, by the name and the machine of their caller.
+    /// The refusals of this period, by the name and the IP address of their caller.
     refusals: Mutex<BTreeMap<(String, Option<IpAddr>), Refusals>>,
 }
 
 #[derive(Default)]
 struct Refusals {
-    /// The calls and causes that have their line.
+    /// The pairs of a request's path and a cause that have got a line in this period.
     told: Vec<(String, String)>,
+    /// The number of refusals in this period that have got no line.
     untold: u64,
 }
 
@@ -72,6 +75,7 @@ impl Audit {
         }
     }
 
+    /// Waits for the end of the period, and logs for each caller how many refusals have got no line.
     async fn sum_up(self: Arc<Self>) {
         sleep(PERIOD).await;
         let all = std::mem::take(&mut *self.refusals.lock());

@@ -1,4 +1,13 @@
-//! Counts each connection of a port in the share of its user (J19).
+//! Divides a port's limit of connections among the users, so that one application that leaks connections cannot lock
+//! the others out (J19).
+//!
+//! A user's *share* is the part of the limit that it may hold: no more than is still free. A connection counts for the
+//! user of its certificate, or for the first user who logs in on it. A connection without a user is *anonymous*. Root
+//! and the stores have no share, and only the port's limit applies to them.
+//!
+//! For example, an etcd client with a password connects, and is anonymous at first. When it logs in as `shop`, the
+//! connection moves into the share of `shop`. If the anonymous connections have used up their places at such a port, a
+//! new one evicts an old one. Otherwise not even root could connect and log in. A *machine* is an IP address.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -12,12 +21,13 @@ use tokio::sync::Notify;
 
 use super::{Access, Judge};
 
-/// Connections without a user always get one in so many places of the port.
+/// Anonymous connections can always use the port's limit divided by this number.
 const SHARE_OF_STRANGERS: usize = 16;
-/// Where they may still log in, they also have a share under this name.
+/// At a port where clients can log in with a password, the anonymous connections also get a user's share, under this
+/// name.
 const NO_LOGIN: &str = "(no login)";
-/// A machine pushes one of its own connections out at most so often. That one connects again at once, and must then be
-/// refused, so that it backs off.
+/// A machine that has about the most anonymous connections evicts one at most once in this time. The evicted client
+/// connects again at once. It must then be refused, so that it backs off and does not evict the next one.
 const PUSH_INTERVAL: Duration = Duration::from_millis(100);
 const STRANGERS: &str = "too many connections have no user: log in, or ask for `raftyard ctl user add USER`";
 
@@ -29,27 +39,27 @@ struct Connections {
     strangers: Mutex<Strangers>,
 }
 
-/// The connections without a user.
+/// The anonymous connections of one port.
 #[derive(Default)]
 struct Strangers {
-    /// By their numbers, so the oldest first.
+    /// The connections of each IP address. Their numbers rise with time, so the oldest connection comes first.
     machines: BTreeMap<Option<IpAddr>, BTreeMap<u64, Arc<Login>>>,
     count: usize,
     last_number: u64,
     last_push: Option<Instant>,
 }
 
-/// Stands in the notes of a connection.
+/// The login state of one connection. It is stored with the connection (`net::Caller::notes`), where requests find it.
 #[derive(Default)]
 struct Login {
     connections: OnceLock<Arc<Connections>>,
     /// The first user who has logged in on the connection, or has shown a token.
     user: OnceLock<Arc<str>>,
-    /// Rings after that, and when a stranger loses its place.
+    /// Wakes the connection's task after a login, and when the connection is evicted.
     bell: Notify,
 }
 
-/// For whom a connection counts.
+/// The party against whose share a connection counts.
 #[derive(PartialEq)]
 enum Holder {
     /// Root, a store, or any caller while rights are off.
@@ -58,17 +68,18 @@ enum Holder {
     Stranger,
 }
 
-/// A connection's place, until it is dropped.
+/// A connection's entry in the counts of the port. Dropping it frees the place.
 struct Place {
     connections: Arc<Connections>,
     holder: Holder,
     _share: Option<Share>,
-    /// Its machine and its number among the strangers.
+    /// The IP address and the number of an anonymous connection: its key in `Strangers`.
     stranger: Option<(Option<IpAddr>, u64)>,
 }
 
 impl Judge {
-    /// Divides the connections of a port, which takes at most so many.
+    /// Returns the function that admits or refuses each new connection of a port. The port takes at most `most`
+    /// connections.
     pub fn admission(&self, port: Port, most: usize) -> crate::port::Admission {
         let shares = Shares::new(if port == Port::Etcd { "etcd connections" } else { "connections" }, most);
         self.report(&shares);
@@ -83,10 +94,12 @@ impl Judge {
     }
 }
 
-/// Lets the connection of a request count for a user who has a password.
+/// Moves the connection of a request into the share of `user`, who has logged in or has shown a token. Only the first
+/// user of a connection counts.
 ///
 /// # Errors
-/// The user has its share. The connection then stays as it is: a closed one would come back at once.
+/// The user has used its share up. The connection then stays open and counts as before, because the client of a closed
+/// connection would connect again at once.
 pub(crate) fn claim_connection(extensions: &Extensions, user: &Arc<str>) -> Result<(), String> {
     let Some(connection) = extensions.get::<net::Caller>() else { return Ok(()) };
     let login = connection.notes::<Login>();
@@ -105,7 +118,7 @@ pub(crate) fn claim_connection(extensions: &Extensions, user: &Arc<str>) -> Resu
 }
 
 impl Connections {
-    /// Also a server that does not know the present policy goes by its copy.
+    /// Returns for whom a connection counts. This uses the server's copy of the policy, even if that may be outdated.
     fn holder(&self, access: &Access, login: Option<&Arc<str>>) -> Holder {
         let rules = self.judge.rules();
         if !rules.policy().enabled {
@@ -125,7 +138,7 @@ impl Connections {
         let user = if let Holder::User(user) = holder { Some(user) } else { None };
         match self.shares.take(user, 1) {
             Ok(share) => Ok(Some(share)),
-            // The port itself has a place for it.
+            // The listener enforces the port's own limit, and has already accepted this connection.
             Err(Denial::Full) => Ok(None),
             Err(Denial::Share(sentence)) => {
                 let name = user.map_or("", |name| name);
@@ -146,7 +159,7 @@ impl Connections {
         let machine = access.caller().and_then(|caller| Some(caller.address?.ip()));
         let mut strangers = self.strangers.lock();
         let has_room = share.is_some() || strangers.count < self.shares.most().div_ceil(SHARE_OF_STRANGERS);
-        // The new one may be root before its login.
+        // The new connection may be root's, which has not logged in yet. So it evicts an old anonymous connection.
         if !(has_room || may_log_in && strangers.push_out(machine)) {
             access.audit_refusal(&STRANGERS);
             return Err(STRANGERS.to_owned());
@@ -175,7 +188,8 @@ impl Strangers {
         Some(login)
     }
 
-    /// Ends the oldest connection of the machine that has most, for a new one of `machine`.
+    /// Evicts the oldest connection of the machine that has the most, to make room for a new connection from `machine`.
+    /// Returns whether a connection was evicted.
     fn push_out(&mut self, machine: Option<IpAddr>) -> bool {
         let largest = self.machines.iter().max_by_key(|(_, own)| own.len());
         let Some((&largest, Some(&oldest), most)) = largest.map(|(at, own)| (at, own.keys().next(), own.len())) else {
@@ -192,7 +206,8 @@ impl Strangers {
 }
 
 impl Place {
-    /// Follows logins and policies. Completes when the connection has no place any more.
+    /// Moves the connection to the right share after each login and each change of the policy. Completes when the
+    /// connection must be closed: it was evicted, or its new holder has no room.
     async fn keep(mut self, mut access: Access, login: Arc<Login>) {
         let connections = Arc::clone(&self.connections);
         let has_place = |(machine, number): (_, u64)| {
@@ -205,7 +220,7 @@ impl Place {
             }
             let holder = connections.holder(&access, login.user.get());
             if holder != self.holder {
-                // First: the old place must not count against the new one.
+                // Free the old place first, so that it does not count against the new one.
                 drop(self);
                 let Ok(place) = connections.enter(holder, &access, &login) else { return };
                 self = place;

@@ -1,4 +1,7 @@
-//! The check before all routes of a main port, and the caller of a forwarded request (J4).
+//! Authorizes each request at the main port by its path, before any service sees the request.
+//!
+//! A request that another server has forwarded arrives with that server's certificate, which has all rights. So the
+//! forwarding server names the original caller in a header, and this file reads and writes that header (J4).
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -18,12 +21,12 @@ use tonic::service::Routes;
 use super::{Access, Judge, denied, table};
 use crate::failure::failure;
 
-/// Marks a request that a server has forwarded to the coordinator's leader. It has the id of the cluster.
+/// This header marks a request that a server has forwarded to the coordinator's leader. Its value is the cluster's id.
 pub(crate) const FORWARDED: &str = "raftyard-forwarded";
-/// Names the caller of a forwarded request, whose connection shows the certificate of a server.
+/// This header names the original caller of a forwarded request. It is believed only on a connection from a store.
 pub(crate) const CALLER: &str = "raftyard-caller";
 
-/// Puts the check before all routes. Without TLS all callers are root, and no request pays for a check.
+/// Puts the authorization before all routes. Without TLS all callers are root, so the routes stay as they are.
 pub fn guard(routes: Routes, judge: &Judge) -> Routes {
     if !judge.security().is_encrypted() {
         return routes;
@@ -31,7 +34,7 @@ pub fn guard(routes: Routes, judge: &Judge) -> Routes {
     routes.into_axum_router().layer(from_fn_with_state(judge.clone(), check)).into()
 }
 
-/// The value of [`CALLER`] for a request that this server forwards.
+/// Returns the value of [`CALLER`] for a request that this server forwards.
 pub(crate) fn caller_header(extensions: &Extensions) -> HeaderValue {
     let caller = Access::of(extensions).caller().cloned().unwrap_or_else(|| net::Caller::at(Port::Main, extensions));
     let json = serde_json::to_vec(&caller).expect("a caller is plain data");
@@ -43,14 +46,16 @@ pub(super) fn decode_caller(header: &HeaderValue) -> Option<Caller> {
 }
 
 impl Judge {
-    /// The access of a request at the main port, which may be forwarded. Judges nothing yet.
+    /// Finds the caller of a request at the main port, which may be forwarded, and returns its rights. Refuses nothing
+    /// yet.
     pub fn access_at_main(&self, request: &Request) -> Access {
         let direct = net::Caller::at(Port::Main, request.extensions());
         let anonymous = Caller { address: direct.address, ..Caller::default() };
         let caller = match request.headers().get(CALLER) {
             _ if !direct.identity.is_store() => direct,
             Some(header) => decode_caller(header).unwrap_or(anonymous),
-            // A server of release 0.3 forwards for any caller, and does not name it.
+            // A server of release 0.3 forwards for any caller, and does not name it. Such a request must not get that
+            // server's rights.
             None if request.headers().contains_key(FORWARDED) && self.rules().policy().enabled => anonymous,
             None => direct,
         };
@@ -75,7 +80,7 @@ async fn check(State(judge): State<Judge>, mut request: Request, next: Next) -> 
     next.run(request).await
 }
 
-/// The body of a request, which may be a stream that outlives its caller's rights (J7).
+/// A request's body that is authorized again at each frame, because a stream may outlive its caller's rights (J7).
 struct Judged {
     body: Body,
     access: Access,

@@ -1,4 +1,7 @@
 //! The authorizer: checks requests against a server's copy of the RBAC policy.
+//!
+//! The *policy* has the users, the roles and the quotas. "Rights are on" means that it has authentication enabled. A
+//! key prefix is *full* when it has used up its quota of space.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -17,36 +20,40 @@ use types::StoreId;
 use super::audit::Audit;
 use super::{Access, Admitted, table};
 
-/// Judges the requests of one process. Clones are the same.
+/// Authorizes the requests of one process. Clones share their state.
 #[derive(Clone)]
 pub struct Judge(Arc<Parts>);
 
 struct Parts {
     rules: watch::Sender<Arc<Rules>>,
-    /// Counts the policies, so that a request finds a new one without a lock.
+    /// Rises with each new policy and each change of `is_member`. A request compares it to notice a change without a
+    /// lock.
     generation: AtomicU64,
-    /// Whether changes of the policy reach this process (J18).
+    /// Whether this process has joined its cluster and is not removed. Only then do changes of the policy reach it
+    /// (J18).
     is_member: AtomicBool,
     /// Whether only this machine reaches the main port and the status port.
     is_loopback: AtomicBool,
-    /// Whether the policy has a full prefix, so that a put needs no lock while it has none.
+    /// Whether any prefix has used up its quota. While none has, a put need not lock `rules` to check the quotas.
     has_full_prefix: AtomicBool,
-    /// The bytes of the prefixes with quotas. Only the coordinator's leader has them.
+    /// The measured size of each prefix that has a quota. Only the coordinator's leader has these sizes.
     used_bytes: Mutex<BTreeMap<Key, u64>>,
     removed_stores: RwLock<BTreeSet<StoreId>>,
     installed: Mutex<Instant>,
     security: Security,
     audit: Arc<Audit>,
-    /// The names of the certificates at the main port. Each connection keeps its name's entry alive.
+    /// The names of the client certificates that are connected to the main port. Each connection holds a strong
+    /// reference to its name's entry.
     connected: Mutex<BTreeMap<Arc<str>, Weak<Connected>>>,
-    /// The bounds that users hold parts of, by name.
+    /// The limits that are divided among the users, such as those of connections and of watches, by their names.
     shares: Mutex<BTreeMap<&'static str, Shares>>,
 }
 
 struct Connected;
 
 impl Judge {
-    /// Rights are off until a policy is installed. Clients get no keys until [`set_member`](Self::set_member).
+    /// Creates an authorizer. Rights are off until a policy is installed. Clients get no keys until
+    /// [`set_member`](Self::set_member) says that the process is in its cluster.
     pub fn new(security: Security, logger: Logger) -> Self {
         Self(Arc::new(Parts {
             rules: watch::Sender::default(),
@@ -64,11 +71,12 @@ impl Judge {
         }))
     }
 
-    /// Judges each later request and message by this policy.
+    /// Makes this policy the one by which all later requests and messages are checked.
     pub fn install(&self, policy: Policy) {
         self.0.security.demand_store_name(policy.enabled);
         *self.0.installed.lock() = Instant::now();
-        // Both change under the channel's lock, so that `access` reads a pair that belongs together.
+        // The rules and the generation change under the channel's lock, so that `access` reads a pair that belongs
+        // together.
         self.0.rules.send_modify(|rules| {
             *rules = Arc::new(Rules::new(policy));
             self.0.has_full_prefix.store(!rules.full_prefixes().is_empty(), Ordering::Release);
@@ -76,23 +84,24 @@ impl Judge {
         });
     }
 
-    /// Says whether this process is in its cluster. Outside of it, the copy may be missing or outdated (J18).
-    /// Returns whether that is a change.
+    /// Sets whether this process is in its cluster. Outside of it, the copy of the policy may be missing or outdated
+    /// (J18). Returns whether the value has changed.
     pub fn set_member(&self, is_member: bool) -> bool {
         self.0.rules.send_if_modified(|_| {
             let is_new = self.0.is_member.swap(is_member, Ordering::Relaxed) != is_member;
-            // Open streams are then judged again.
+            // A new generation makes open streams check their rights again.
             self.0.generation.fetch_add(is_new.into(), Ordering::Release);
             is_new
         })
     }
 
-    /// Says whether only this machine reaches the main port and the status port.
+    /// Sets whether only this machine reaches the main port and the status port.
     pub fn set_loopback(&self, is_loopback: bool) {
         self.0.is_loopback.store(is_loopback, Ordering::Relaxed);
     }
 
-    /// `None` unless rights are on, and those two ports have no TLS (J22).
+    /// Returns how exposed the main port and the status port are, if rights are on although these ports have no TLS.
+    /// All their callers are root then (J22). Returns `None` in all other cases.
     pub fn open_ports(&self) -> Option<OpenPorts> {
         let Policy { enabled, allows_open_ports, .. } = *self.rules().policy();
         (enabled && !self.0.security.is_encrypted()).then(|| match allows_open_ports {
@@ -102,7 +111,8 @@ impl Judge {
         })
     }
 
-    /// Names the stores whose calls are refused, although they have a store's certificate (J18).
+    /// Sets the stores that were removed from the cluster. Their calls are refused, although they have a store's
+    /// certificate (J18).
     pub fn set_removed(&self, stores: BTreeSet<StoreId>) {
         *self.0.removed_stores.write() = stores;
     }
@@ -111,23 +121,24 @@ impl Judge {
         store != StoreId(0) && self.0.removed_stores.read().contains(&store)
     }
 
-    /// The present policy.
+    /// Returns the present policy.
     pub fn rules(&self) -> Arc<Rules> {
         self.0.rules.borrow().clone()
     }
 
-    /// The same, but only while a prefix has used its quota (J21).
+    /// Returns the present policy if some prefix has used up its quota (J21). Otherwise returns `None`, and takes no
+    /// lock.
     #[inline]
     pub(crate) fn rules_with_full_prefix(&self) -> Option<Arc<Rules>> {
         self.0.has_full_prefix.load(Ordering::Acquire).then(|| self.rules())
     }
 
-    /// Takes the last measurement of the prefixes with quotas. It is empty if another store measures them.
+    /// Stores the last measured sizes of the prefixes with quotas. The map is empty if another store measures them.
     pub fn set_used_bytes(&self, used_bytes: BTreeMap<Key, u64>) {
         *self.0.used_bytes.lock() = used_bytes;
     }
 
-    /// All quotas. Only the coordinator's leader knows how much of them is used.
+    /// Returns all quotas. Only the coordinator's leader knows how much of them is used.
     pub fn quotas(&self) -> Vec<QuotaUsage> {
         let rules = self.rules();
         let used = self.0.used_bytes.lock();
@@ -137,22 +148,24 @@ impl Judge {
             .collect()
     }
 
-    /// Tells of each new policy.
+    /// Returns a receiver that is notified of each new policy.
     pub fn subscribe(&self) -> watch::Receiver<Arc<Rules>> {
         self.0.rules.subscribe()
     }
 
-    /// The time since the start, or since the last new policy (J12).
+    /// Returns the time since the last new policy, or since the start. While that time is short, a refused retry may
+    /// have an earlier copy that was allowed (J12).
     pub fn age(&self) -> Duration {
         self.0.installed.lock().elapsed()
     }
 
-    /// The certificates of the process.
+    /// Returns the certificates of the process.
     pub fn security(&self) -> &Security {
         &self.0.security
     }
 
-    /// Judges a request by its port and path. At the etcd port, a call of the gateway goes by its path in gRPC.
+    /// Authorizes a request by its port and path. For a call of etcd's JSON gateway, `call` is the path of the same
+    /// call in gRPC.
     ///
     /// # Errors
     /// Why the caller may not use the path.
@@ -164,10 +177,11 @@ impl Judge {
         Ok(access)
     }
 
-    /// Finds the caller's rights, and judges nothing yet.
+    /// Computes the caller's rights under the present policy. Refuses nothing yet.
     pub fn access(&self, caller: Caller, call: Uri) -> Access {
         let rules = self.0.rules.borrow();
-        // Refusals by a lost policy would be final, and false.
+        // If the file with the policy is lost, the rights are unknown. "Permission denied" would be wrong, and clients
+        // would take it as final.
         let is_lost = rules.policy().is_lost();
         let is_served =
             self.0.is_member.load(Ordering::Relaxed) || table::is_served_outside_cluster(caller.port, call.path());
@@ -177,7 +191,7 @@ impl Judge {
         Access(Some(Arc::new(admitted)), None)
     }
 
-    /// Ends a connection of raft as soon as its certificate is not root (J7).
+    /// Returns the check that ends a connection for raft messages as soon as its certificate is not root any more (J7).
     pub fn raft_gate(&self) -> net::Gate {
         let judge = self.clone();
         Arc::new(move |caller| {
@@ -186,22 +200,24 @@ impl Judge {
         })
     }
 
-    /// The names of the certificates that are connected to the main port, except those of stores (J8).
+    /// Returns the names of the certificates that are connected to the main port, except those of stores. Rights are
+    /// not enabled while one of these names has no user, unless that is forced (J8).
     pub fn connected(&self) -> Vec<String> {
         let connected = self.0.connected.lock();
         connected.iter().filter(|(_, alive)| alive.strong_count() > 0).map(|(name, _)| name.to_string()).collect()
     }
 
-    /// Adds a bound to the [holdings](Self::holdings).
+    /// Registers a limit that users share, so that the [holdings](Self::holdings) include it.
     pub(crate) fn report(&self, shares: &Shares) {
         self.0.shares.lock().insert(shares.what(), shares.clone());
     }
 
-    /// For each bound, the users that hold most of it, the largest first (J19).
+    /// Returns, for each shared limit, the users that hold most of it, the largest first (J19).
     pub fn holdings(&self) -> Vec<Holding> {
         self.0.shares.lock().values().flat_map(Shares::holdings).collect()
     }
 
+    /// Records the name of a connection's certificate for `connected`, until the connection ends.
     pub(super) fn note(&self, connection: &net::Caller) {
         let Some(shown) = connection.identity().certificate().filter(|shown| !shown.is_store) else { return };
         connection.notes::<OnceLock<Arc<Connected>>>().get_or_init(|| {

@@ -1,4 +1,5 @@
-//! The sender of a request, for the slow log and the samples. No right depends on it: a client chooses its own name.
+//! Describes the sender of a request, for the slow log and for the load samples of `ctl top`. No right depends on this
+//! description, because a client chooses its own name.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -12,7 +13,8 @@ use overview::activity::text;
 use super::guard::decode_caller;
 use super::{Access, CALLER};
 
-/// It is shown as `user/name@IP`, without the parts that it lacks. It keeps no token and no policy alive.
+/// The sender of a request. It is displayed as `user/name@IP`, without the parts that are unknown. Unlike an `Access`,
+/// it keeps no token and no policy alive, so samples can store it.
 #[derive(Clone, Default)]
 pub(crate) struct Client {
     user: Option<Arc<str>>,
@@ -27,7 +29,7 @@ impl Client {
 }
 
 impl Access {
-    /// The sender.
+    /// Returns the sender of the request.
     pub(crate) fn client(&self) -> Client {
         let mut client = self.1.as_deref().cloned().unwrap_or_default();
         if let Some(caller) = self.caller() {
@@ -38,7 +40,7 @@ impl Access {
         client
     }
 
-    /// Adds the name that the client gives itself.
+    /// Adds the name that the client gives itself in a header.
     pub(crate) fn named(mut self, headers: &HeaderMap) -> Self {
         static NAME: HeaderName = HeaderName::from_static(CLIENT_NAME);
         if let Some(name) = headers.get(&NAME).filter(|name| !name.is_empty()) {
@@ -49,14 +51,16 @@ impl Access {
     }
 }
 
-/// Keeps for [`Access::of`] what the headers at the main port say about the sender.
+/// Reads the client's name and the original caller from the headers of a request at the main port. Stores them in the
+/// request, where [`Access::of`] finds them.
 pub(crate) fn note_origin<B>(request: &mut Request<B>) {
     let headers = request.headers();
     if !headers.keys().any(|name| matches!(name.as_str(), CLIENT_NAME | CALLER)) {
         return;
     }
     let mut access = Access::of(request.extensions());
-    // With TLS, the guard has decided whether to believe this header.
+    // Without TLS, the header of a forwarded request gives the caller's address. With TLS, `guard.rs` has already
+    // decided whether to believe this header.
     if access.0.is_none()
         && let Some(caller) = headers.get(CALLER).and_then(decode_caller)
     {

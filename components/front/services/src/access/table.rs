@@ -1,17 +1,18 @@
-//! The need of each path, at each port. A path that is not listed needs root, so a new call is safe by default.
+//! The table of the permission (`Need`) that each path demands, at each port. A path that is not listed needs root, so
+//! a new call is safe by default.
 
 use axum::http::Method;
 use rights::Need::{self, Hold, Monitor, MonitorKeys, Nothing, Root, User, Writer};
 use rights::Port;
 
-/// The service judges each message, and puts a refusal into the answer. TiKV's clients take a failed call for a broken
-/// network (J12).
+/// Marks a path that anyone may call, because its service authorizes each message and puts a refusal into the answer.
+/// The call itself must not fail: TiKV's clients take a failed call for a broken network (J12).
 const BY_MESSAGE: Need<'static> = Nothing;
 
 pub(super) fn need(port: Port, method: &Method, path: &str) -> Need<'static> {
     let path = path.strip_prefix('/').unwrap_or(path);
     let (service, call) = path.split_once('/').unwrap_or((path, ""));
-    // A service of gRPC ignores the method, so the method alone opens no path.
+    // A gRPC service ignores the HTTP method. So a GET of a gRPC path must need as much as a POST.
     let of_call = match port {
         Port::Main => main_call(service, call),
         Port::Etcd => etcd_call(service, call),
@@ -20,7 +21,7 @@ pub(super) fn need(port: Port, method: &Method, path: &str) -> Need<'static> {
     if of_call != Root || !matches!(*method, Method::GET | Method::HEAD) {
         return of_call;
     }
-    // No listed path has so many parts.
+    // No listed path has eight parts, so the rest of a longer path need not be split.
     let parts = Vec::from_iter(path.splitn(8, '/'));
     match port {
         Port::Main => main_page(&parts),
@@ -30,17 +31,19 @@ pub(super) fn need(port: Port, method: &Method, path: &str) -> Need<'static> {
     }
 }
 
-/// Whether a server that does not know the present policy may serve a path (J18). Such a path gives no value, and the
-/// server asks no other one with its own rights.
+/// Returns whether a server may serve a path while it is outside of its cluster, and so does not know the present
+/// policy (J18). Such a path returns no stored value, and the server does not call another server with its own rights
+/// for it.
 #[rustfmt::skip]
 pub(super) fn is_served_outside_cluster(port: Port, path: &str) -> bool {
     let first = path.split('/').nth(1).unwrap_or_default();
     match port {
         Port::Main => matches!(first,
-            // The coordinator's leader judges these again (J4).
+            // The coordinator's leader authorizes these requests again, by its own policy (J4).
             "pd" | "pdpb.PD" | "raftyard.coordinator.Coordinator" | "keyspacepb.Keyspace" | "meta_storagepb.MetaStorage"
             | "etcdserverpb.KV" | "etcdserverpb.Cluster"
-            // For `init`, joining and recovery. While rights are off, a store's certificate may have any name.
+            // `ctl init`, joining and recovery need these paths. They are open to all callers, because a store's
+            // certificate may have any name while rights are off.
             | "raftyard" | "status" | "raft" | "raftyard.cluster.Cluster" | "raftyard.cluster.Policies"
             | "raftyard.coordinator.Witness" | "raftyard.transport.StoreTransport"
             | "raftyard.transport.SnapshotTransport"),
@@ -63,12 +66,12 @@ fn main_call(service: &str, call: &str) -> Need<'static> {
 
         ("grpc.health.v1.Health", "Check" | "Watch") => Nothing,
 
-        // These judge their ranges too.
+        // These services also check the key range of each request.
         ("raftyard.backup.Exports", "Export") | ("raftyard.feed.Feed" | "raftyard.feed.Notices", "Watch") => User,
 
         ("tikvpb.Tikv",
             "GetStoreSafeTS" | "GetHealthFeedback" | "BroadcastTxnStatus"
-            // The others only say that they are not served.
+            // The following calls only answer that they are not served.
             | "RawCoprocessor" | "KvGC" | "KvImport" | "KvPrepareFlashbackToVersion" | "KvFlashbackToVersion" | "KvFlush"
             | "KvBufferBatchGet" | "Coprocessor" | "CoprocessorStream" | "BatchCoprocessor" | "MvccGetByKey"
             | "MvccGetByStartTs" | "GetLockWaitInfo" | "GetLockWaitHistory" | "RegisterLockObserver"
@@ -84,13 +87,14 @@ fn main_call(service: &str, call: &str) -> Need<'static> {
         | ("etcdserverpb.KV", "Range")
         | ("etcdserverpb.Cluster", "MemberList") => User,
 
-        // This service is not there, and client-go calls it by itself.
+        // This service does not exist here, but client-go calls it without being asked to.
         ("resource_manager.ResourceManager", "AcquireTokenBuckets") => User,
 
-        // Rights are on only after the kind is decided (J8). Then this call is a question.
+        // Rights can be on only after the cluster's kind (raw or transactional) is decided (J8). From then on, this
+        // call only reads the kind.
         ("raftyard.coordinator.Coordinator", "DecideKind") => Writer,
 
-        // The service safe point of the collector also needs root.
+        // The service safe point `gc_worker` moves the GC safe point, so its handler also demands root.
         ("pdpb.PD", "UpdateServiceGCSafePoint" | "SetGCBarrier" | "DeleteGCBarrier")
         | ("raftyard.feed.Feed", "Hold") => Hold,
 
@@ -104,7 +108,7 @@ fn main_page(parts: &[&str]) -> Need<'static> {
     let ["pd", "api", "v1", parts @ ..] = parts else {
         return match parts {
             ["health" | "ping" | "version" | "metrics"] => Nothing,
-            // `ctl` asks whether the coordinator has a quorum, beside each command that takes long.
+            // `ctl` asks this path whether the coordinator has a quorum, during each command that takes long.
             ["raftyard", "coordinator"] => User,
             ["status"] => Monitor,
             _ => Root,
@@ -112,7 +116,7 @@ fn main_page(parts: &[&str]) -> Need<'static> {
     };
     match parts {
         ["health" | "ping" | "version" | "status"] => Nothing,
-        // TiKV's clients ask for these.
+        // TiKV's clients call these paths.
         ["members" | "leader" | "cluster" | "min-resolved-ts"] | ["min-resolved-ts", _] => User,
         ["stores" | "regions" | "operators" | "config" | "heat" | "upgrade" | "balance" | "schedulers"]
         | ["store" | "regions" | "operators", _]
@@ -125,7 +129,8 @@ fn main_page(parts: &[&str]) -> Need<'static> {
 
 fn status_page(parts: &[&str]) -> Need<'static> {
     match parts {
-        // No answer of these paths may hold a key, also not in an error: the borders of regions are keys of users.
+        // Anyone may read these paths. So no answer may hold a key, not even in an error. That includes the borders of
+        // regions, which are keys of users.
         ["" | "livez" | "readyz" | "health" | "metrics" | "targets"] => Nothing,
         ["status" | "config" | "log-level" | "regions" | "snapshots" | "overview" | "heat" | "traffic"]
         | ["regions" | "region", _]
@@ -135,7 +140,8 @@ fn status_page(parts: &[&str]) -> Need<'static> {
     }
 }
 
-/// The front judges keys and leases too.
+/// Returns what a call at the etcd port demands by its path. The keys and leases in its message are checked later, in
+/// `etcd/needs.rs` and `etcd/owners.rs`.
 #[rustfmt::skip]
 fn etcd_call(service: &str, call: &str) -> Need<'static> {
     match (service, call) {

@@ -1,9 +1,15 @@
-//! What a server's clients do: their slow requests, and samples of their load.
+//! Records what a server's clients do: a log of slow requests, and samples of the load.
+//!
+//! Metrics show that a server is busy, but not which client or which key is the cause. For example, one application
+//! polls a large prefix. Each port reports every finished request here, with its caller, first key, size and duration.
+//! `ctl top` then names the application and the prefix from the samples, and the slow log shows where a slow request
+//! spent its time.
 //!
 //! Invariants:
-//! - A port reports each request once, also when its client has gone. It reports no wait by design.
-//! - The request of another store may be slow, but is no client's load.
-//! - A quick request has no allocation of its own. Only a sample takes a lock.
+//! - A port reports each request once, even if its client has gone. It does not report a request that is meant to wait,
+//!   such as the long poll of a watch.
+//! - A request from another store can appear in the slow log, but does not count as a client's load.
+//! - A quick request causes no allocation here. Only a request that becomes a sample takes a lock.
 
 mod slow;
 mod top;
@@ -31,14 +37,14 @@ pub struct Activity {
     sampler: Sampler,
 }
 
-/// How a request counts.
+/// Where a request comes from, which decides whether it counts as load.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Source {
-    /// As a client's load at the main port.
+    /// A client's request at the main port.
     Main,
-    /// The same at the etcd port.
+    /// A client's request at the etcd port.
     Etcd,
-    /// As no load: it is a step of another request.
+    /// A step of another request. It does not count as load.
     Inner,
 }
 
@@ -49,14 +55,14 @@ pub(crate) struct Report<'a> {
     pub(crate) source: Source,
     /// The request's first key.
     pub(crate) key: &'a [u8],
-    /// Those of the request and its answer.
+    /// The size of the request and its answer together.
     pub(crate) bytes: usize,
-    /// The key at which it has met a lock, a newer write or a failed compare.
+    /// The key at which the request has met a lock, a newer write or a failed compare.
     pub(crate) conflict: Option<&'a [u8]>,
 }
 
 impl Activity {
-    /// With a threshold of zero, no request is slow.
+    /// Creates the slow log and the sampler. A request is slow from `threshold_ms` on. With zero, no request is slow.
     pub fn new(threshold_ms: u64, clock: Arc<dyn Clock>, logger: Logger) -> Arc<Self> {
         let recent = Arc::<Recent>::default();
         let kept = Arc::clone(&recent);
@@ -69,22 +75,22 @@ impl Activity {
         Arc::new(Self { threshold_ms, log, recent, sampler: Sampler::default() })
     }
 
-    /// The log, for the store's inner requests.
+    /// Returns the slow log, so that the store can report its internal requests too.
     pub fn slow_log(&self) -> Arc<SlowLog> {
         Arc::clone(&self.log)
     }
 
-    /// The last slow requests.
+    /// Returns the most recent slow requests.
     pub fn slow(&self) -> overview::activity::Slow {
         overview::activity::Slow { threshold_ms: self.threshold_ms, requests: self.recent.all(), missing: Vec::new() }
     }
 
-    /// The samples.
+    /// Returns the sampler of the load.
     pub fn sampler(&self) -> &Sampler {
         &self.sampler
     }
 
-    /// Takes a request that has ended. Only a slow one needs its `details`.
+    /// Records a request that has ended. `details` is called only if the request was slow.
     #[inline]
     pub(crate) fn report<'a>(&self, report: &Report<'_>, time: Duration, details: impl FnOnce() -> Slow<'a>) {
         if report.source != Source::Inner {
@@ -98,7 +104,7 @@ impl Activity {
         }
     }
 
-    /// Takes an answer of a watch, by its first key.
+    /// Records an answer of a watch as load, under the key of its first event.
     pub(crate) fn report_events(&self, access: &Access, source: Source, key: &[u8], bytes: usize) {
         let cost = Cost { bytes: bytes as u64, is_event: true, ..Cost::default() };
         self.sampler.note(access, key, source == Source::Etcd, cost);
@@ -107,7 +113,7 @@ impl Activity {
     #[cold]
     fn tell(&self, report: &Report<'_>, total: Duration, details: Slow<'_>) {
         let (kind, key) = match report.source {
-            // The key as the inner requests have it.
+            // Log the key with the prefix under which it is stored, as the internal requests for it do.
             Source::Etcd => (format!("etcd_{}", report.kind), [ETCD_KEYS, report.key].concat()),
             Source::Main | Source::Inner => (report.kind.to_owned(), report.key.to_vec()),
         };
@@ -115,14 +121,14 @@ impl Activity {
         self.log.tell(&Slow { kind: &kind, client: &client, key: &key, bytes: report.bytes, total, ..details });
     }
 
-    /// Begins a request that is a future.
+    /// Starts to measure a request that runs as a future.
     #[inline]
     pub(crate) fn begin<'a>(&'a self, report: Report<'a>) -> Running<'a> {
         Running { activity: self, waits: Waits::new(&self.log), report, has_ended: false }
     }
 }
 
-/// Reports its request at the end, or when it is dropped.
+/// A request that is being measured. It is reported by `end`, or when it is dropped.
 pub(crate) struct Running<'a> {
     activity: &'a Activity,
     waits: Waits<'a>,
@@ -131,7 +137,7 @@ pub(crate) struct Running<'a> {
 }
 
 impl<'a> Running<'a> {
-    /// Awaits a step of the request, and notes its phases.
+    /// Awaits a step of the request, and records in which phases the step waits.
     pub(crate) fn follow<F: Future + Unpin>(&mut self, mut step: F) -> impl Future<Output = F::Output> {
         poll_fn(move |context| self.waits.poll(&mut step, context))
     }
@@ -141,12 +147,13 @@ impl<'a> Running<'a> {
         self.report.conflict = Some(key);
     }
 
-    /// Reports the request, and gives its time.
+    /// Reports the request, and returns its duration.
     pub(crate) fn end(&mut self, answer_bytes: usize, error: Option<&dyn Display>) -> Duration {
         assert!(!self.has_ended, "a request is reported once");
         self.has_ended = true;
         self.report.bytes += answer_bytes;
-        // An obstacle may also be a record of a lease, which no client knows.
+        // The key that has blocked the request may be an internal record of a lease, which no client knows. Report the
+        // request's own key then.
         let obstacle = self.waits.obstacle().map(|stored| stored.strip_prefix(ETCD_KEYS).unwrap_or(self.report.key));
         let report = Report { conflict: self.report.conflict.or(obstacle), ..self.report };
         let total = self.waits.elapsed();

@@ -1,4 +1,5 @@
-//! The last slow requests of a server. They include those that the log has skipped.
+//! Keeps the most recent slow requests of a server in memory. They include those for which the server's log has skipped
+//! the line.
 
 use std::collections::VecDeque;
 
@@ -11,7 +12,7 @@ use super::top::key_name;
 
 const MAX_REQUESTS: usize = 256;
 
-/// The newest first.
+/// The recent slow requests, the newest first.
 #[derive(Default)]
 pub(super) struct Recent(Mutex<VecDeque<SlowRequest>>);
 

@@ -1,8 +1,9 @@
-//! Samples of the requests of the last ten seconds.
+//! Samples the requests of the last ten seconds, from which `ctl top` estimates the load.
 //!
-//! An ordinary request is taken with a chance of one in `stride`. A large, slow or conflicting one has a higher chance,
-//! up to certainty. Each sample counts by the inverse of its chance (Horvitz and Thompson). Each request has a draw of
-//! its own, so no pattern of the load can match the stride.
+//! An ordinary request becomes a sample with a chance of one in `stride`. The stride adapts to the rate of requests. A
+//! large, slow or conflicting request counts as several *units*, and its chance is that many times higher, up to
+//! certainty. Each sample is weighted by the inverse of its chance (the Horvitz-Thompson estimator). Each request draws
+//! a random number of its own, so a periodic load cannot fall in step with the sampling.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -20,9 +21,9 @@ use rights::ETCD_KEYS;
 use crate::access::{Access, Client};
 
 const SECONDS: usize = 10;
-/// The most samples of one second. A steady load gives half as many.
+/// The stride doubles when one second has this many samples. A steady load gives half as many.
 const MAX_SAMPLES: usize = 512;
-/// So many bytes, or so much time, add the chance of an ordinary request.
+/// A request counts as one more unit for each `UNIT_BYTES` of its size, and for each `UNIT_MS` of its duration.
 const UNIT_BYTES: u64 = 4096;
 const UNIT_MS: u64 = 64;
 const CONFLICT_UNITS: u64 = 3;
@@ -31,13 +32,13 @@ const MAX_UNITS: u64 = 1 << 20;
 /// What a request has cost.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Cost {
-    /// Its size with that of its answer.
+    /// The size of the request and its answer together.
     pub(super) bytes: u64,
-    /// Its time in the server.
+    /// The time that the request has spent in the server.
     pub(super) time: Duration,
-    /// Whether it has met a lock or a newer write.
+    /// Whether the request has met a lock or a newer write.
     pub(super) is_conflict: bool,
-    /// Whether it is an answer of a watch, and so no request.
+    /// Whether this is an answer of a watch. That adds bytes to the load, but no request.
     pub(super) is_event: bool,
 }
 
@@ -56,7 +57,7 @@ impl Cost {
 
 struct Sample {
     client: Client,
-    /// Its place in the keys of its second.
+    /// The position of the sample's key in `Second::keys`.
     key: Range<usize>,
     cost: Cost,
     draw: u32,
@@ -66,7 +67,8 @@ struct Second {
     start: Instant,
     stride: u64,
     samples: Vec<Sample>,
-    /// Also those of dropped samples: at most [`MAX_SAMPLES`] for each doubling of the stride.
+    /// The keys of the samples, one after the other. The keys of dropped samples stay: at most [`MAX_SAMPLES`] for each
+    /// doubling of the stride.
     keys: Vec<u8>,
 }
 
@@ -79,10 +81,11 @@ impl Second {
 /// Estimates the load of one server by client, prefix and key.
 pub struct Sampler {
     draws: AtomicU64,
-    /// That of `current`, for a look without the lock.
+    /// A copy of the stride of `current`, which requests read without the lock.
     stride: AtomicU64,
     current: Mutex<Second>,
-    /// The oldest first. Answers have only whole seconds, so that all stores tell of equal periods.
+    /// The finished seconds with their exact lengths, the oldest first. `top` uses only these, so that all stores
+    /// report periods of equal length.
     past: Mutex<VecDeque<(Duration, Arc<Second>)>>,
 }
 
@@ -102,7 +105,8 @@ impl Sampler {
         }
     }
 
-    /// The upper half of `SplitMix64`. Never 0, which no stride could drop.
+    /// Returns a random number: the upper half of `SplitMix64`. It is never 0, because no stride could drop a sample
+    /// with that number.
     #[inline]
     fn draw(&self) -> u32 {
         let bits = self.draws.fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::Relaxed);
@@ -131,7 +135,7 @@ impl Sampler {
         }
     }
 
-    /// Ends a second. The status port calls it.
+    /// Ends the current second, and chooses the stride for the next one. The status port calls this each second.
     pub fn tick(&self) {
         let mut current = self.current.lock();
         let stride = (current.stride * current.samples.len() as u64).div_ceil(MAX_SAMPLES as u64 / 2).max(1);
@@ -145,7 +149,8 @@ impl Sampler {
         }
     }
 
-    /// The load of the last seconds below a prefix. Its rows of prefixes lie one level deeper.
+    /// Returns the load of the last seconds on the keys below `parent`. The rows for prefixes lie one level below
+    /// `parent`.
     pub fn top(&self, parent: &[u8]) -> Top {
         let past = self.past.lock().clone();
         let mut top = Top::default();
@@ -177,7 +182,7 @@ impl Sampler {
     }
 }
 
-/// The start of a plain key as printable text. A table's key is shown by its parts.
+/// Returns the start of a key as printable text. The key of a table's row is shown by its parts.
 pub(super) fn key_name(key: &[u8]) -> String {
     if key.is_empty() || key == ETCD_KEYS {
         return "(no key)".to_owned();

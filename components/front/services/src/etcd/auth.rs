@@ -1,4 +1,5 @@
-//! etcd's service Auth. Questions and logins go by this server's copy of the policy, and changes to the coordinator.
+//! etcd's service Auth. Reads and logins use this server's copy of the RBAC policy. Changes are sent to the coordinator
+//! (PD), which stores the policy.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -16,13 +17,14 @@ use super::logins::{Logins, Machine};
 use super::needs::{Check, NO_NAME, auth_error};
 use crate::access::{Access, Judge};
 
-/// A change waits so long for the next policy at this server, and fails after so many waits in vain.
+/// A change of the policy waits at most `COPY_TIMEOUT` for the next policy to reach this server. The change fails after
+/// `MAX_VAIN_WAITS` waits in which none came.
 const COPY_TIMEOUT: Duration = Duration::from_millis(200);
 const MAX_VAIN_WAITS: usize = 25;
-/// Such a password fits the message of a login.
+/// The longest password. The limit makes sure that each password fits into the message of a login.
 const MAX_PASSWORD_BYTES: usize = 1024;
 
-/// A client with a password goes on without one after this error.
+/// After this error, an etcd client that has a password goes on without a login.
 const NOT_ENABLED: Error = auth_error(FailedPrecondition, "etcdserver: authentication is not enabled");
 const WRONG_LOGIN: Error =
     auth_error(InvalidArgument, "etcdserver: authentication failed, invalid user ID or password");
@@ -38,7 +40,8 @@ pub(super) struct Auth {
     pub(super) judge: Judge,
     admin: AdminClient,
     logins: Logins,
-    /// Each change names the revision before it, so those of one server take turns.
+    /// Lets the changes of this server run one at a time. Each is a compare-and-swap on the policy's revision, so
+    /// concurrent changes would only make each other fail.
     turn: Mutex<()>,
 }
 
@@ -47,11 +50,12 @@ impl Auth {
         Self { front, judge, admin, logins: Logins::new(), turn: Mutex::default() }
     }
 
+    /// Returns the cluster version, which decides the algorithm for the hashes of new passwords.
     fn level(&self) -> u32 {
         self.front.config().level.load(Ordering::Relaxed)
     }
 
-    /// Gives the user's token (J16).
+    /// Checks a user's password, and returns its token (J16).
     pub(super) async fn log_in(&self, access: &Access, login: pb::AuthenticateRequest) -> Result<String, Error> {
         let pb::AuthenticateRequest { name, password } = login;
         if !self.judge.rules().policy().enabled {
@@ -61,7 +65,7 @@ impl Auth {
         let attempt = Attempt { access, user: stored.map(|_| name.as_str()) };
         let fits =
             self.logins.fits(machine(access), &name, password, stored.unwrap_or(Password::decoy(self.level()))).await?;
-        // The password may have changed during the wait. The old one must not get the new token.
+        // The password may have changed while the hash was computed. The old password must not get the new token.
         let rules = self.judge.rules();
         let token = match rules.policy().users.get(&name).map(|user| user.password) {
             Some(None) => Err(NO_PASSWORD),
@@ -92,7 +96,7 @@ impl Auth {
         Ok(pb::AuthUserGetResponse { header: self.front.header(), roles })
     }
 
-    /// Shows only the grants on keys of this port.
+    /// Answers RoleGet. The answer has only the role's permissions on keys of the etcd port.
     pub(super) fn role(&self, access: &Access, name: &str) -> Result<pb::AuthRoleGetResponse, Error> {
         let rules = self.judge.rules();
         let caller = access.rights().user().and_then(|user| rules.policy().users.get(user));
@@ -116,7 +120,8 @@ impl Auth {
         self.change(access, Change::SetPassword { user: request.name, password }).await
     }
 
-    /// An empty password is none.
+    /// Hashes a new password. Returns `None` for an empty one, which means that the user has no password. Refuses a
+    /// hash that the client has computed (`ready_made`).
     async fn hash(&self, access: &Access, password: String, ready_made: &str) -> Result<Option<Password>, Error> {
         if !ready_made.is_empty() || password.len() > MAX_PASSWORD_BYTES {
             return Err(Error::Invalid(format!("give a password of at most {MAX_PASSWORD_BYTES} bytes, and no hash")));
@@ -133,23 +138,27 @@ impl Auth {
         self.change(access, Change::Grant { role: request.name, scope, right, add_role: false }).await
     }
 
-    /// Returns when this server has the new policy on disk. Health names other servers that are late (J6).
+    /// Changes the policy, and returns when this server has the new policy on disk. Other servers may still lack it;
+    /// `ctl health` names them (J6).
     pub(super) async fn change(&self, access: &Access, change: Change) -> Changed {
         let mut access = access.clone();
-        // A lost race with another server's change does not count: a burst at the leader wins many in a row.
+        // A race that is lost to another server's change does not count as a failure, because that change brings a new
+        // policy. A burst of changes at the leader can win many races in a row.
         let mut vain_waits = 0;
         while vain_waits < MAX_VAIN_WAITS {
             let turn = self.turn.lock().await;
-            // Before the refresh, so that the leader refuses each policy that the caller was not judged by.
+            // Read the revision before the rights are refreshed. The leader accepts the change only at this revision,
+            // so never under a policy that the caller was not checked against.
             let rules = self.judge.rules();
             access.refresh();
             Check::new(&access).need(Need::Root)?;
             check_as_etcd(rules.policy(), &change)?;
-            // A task: the audit must name the caller, also if that leaves.
+            // The request runs in a task, because the audit log must name the caller even if the caller disconnects.
             let mut asked =
                 tokio::spawn(ask(self.admin.clone(), access.clone(), rules.policy().revision, change.clone()));
-            // The next change needs only the new policy, while the leader may wait for a late store. A change
-            // without an effect brings no new policy.
+            // Free the lock as soon as the new policy is here: the next change needs only that, while the leader's
+            // answer may wait for a slow store. A change without an effect brings no new policy, so the answer ends the
+            // wait too.
             let answer = layer::unless(timeout(COPY_TIMEOUT, access.clone().changed()), &mut asked).await;
             drop(turn);
             let answer = if let Some(answer) = answer { answer } else { asked.await };
@@ -163,10 +172,12 @@ impl Auth {
     }
 }
 
-/// Tells the audit of a login that ends without a token, also if its caller does not wait for the refusal.
+/// Writes a failed login to the audit log when it is dropped. So a caller that disconnects before the refusal is logged
+/// too. A successful login forgets this guard.
 struct Attempt<'a> {
     access: &'a Access,
-    /// Only a name that has a password: another may be a password in the wrong field.
+    /// The name is logged only if such a user has a password. Any other name may be a password that was typed into the
+    /// wrong field.
     user: Option<&'a str>,
 }
 
@@ -180,7 +191,8 @@ fn machine(access: &Access) -> Machine {
     Some(access.caller()?.address?.ip())
 }
 
-/// The refusals that only etcd has. `etcdctl auth enable` adds the role `root` when it hears of its lack.
+/// Makes the checks that etcd has and our policy lacks, with etcd's texts. Clients depend on them:
+/// `etcdctl auth enable` adds the role `root` when the error says that it is missing.
 fn check_as_etcd(policy: &Policy, change: &Change) -> Result<(), Error> {
     let is_kept = |name: &str| policy.enabled && name == ROOT;
     match change {
@@ -200,7 +212,8 @@ fn check_as_etcd(policy: &Policy, change: &Change) -> Result<(), Error> {
     }
 }
 
-/// `None` if the policy has another revision. Audits the change, because the leader's line names only a store.
+/// Sends a change to the coordinator's leader. Returns `None` if the policy is no longer at `revision`. Writes the
+/// change to the audit log here, because the leader's own line names only this store and not the user.
 async fn ask(admin: AdminClient, access: Access, revision: u64, change: Change) -> Result<Option<AuthState>, Error> {
     match admin.change_auth_at(Some(revision), &change).await {
         Ok(outcome) => outcome.map(Some).map_err(of_change).inspect(|_| access.audit_change(&change)),

@@ -1,4 +1,5 @@
-//! The calls of the etcd port: their paths, and their way through the server's bounds.
+//! The calls of the etcd port: the table of their paths, and their handlers. A handler authorizes a request, takes it
+//! through the server's limits, and passes it to `Front`, which turns etcd's calls into transactions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,15 +39,16 @@ use crate::activity::{Activity, Report, Source};
 use crate::kv::{Entry, Outgoing, Reservation, Reservations, SharedBounds};
 use crate::port::{ReceivedBytes, own_task};
 
-/// A message may be so much larger than the largest write. Such a write then gets etcd's own error.
+/// A message may exceed the largest allowed write by this many bytes. A write that is a little too large is thus
+/// decoded, and gets etcd's own error for its size.
 const SPARE_BYTES: usize = 512 << 10;
 /// The largest request on a stream.
 const MAX_STREAMED_BYTES: usize = 64 << 10;
 /// The largest message of a login.
 const MAX_LOGIN_BYTES: usize = 8 << 10;
-/// How long a call that is no stream may take to send its message.
+/// A unary call must send its message within this time.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(60);
-/// The most renewals of one stream that are in progress.
+/// At most this many keep-alives of one stream are in progress at a time.
 const MAX_RENEWALS: usize = 4096;
 
 /// The parts of a server that the calls use.
@@ -56,7 +58,7 @@ pub(crate) struct Service {
     pub(crate) outbox: Arc<Outbox>,
     pub(crate) member: Arc<Member>,
     pub(super) renewals: Renewals,
-    /// The memory for the answers about ranges, and that for all others.
+    /// The memory for answers that may have any number of keys. `singles` is the memory for all other answers.
     pub(super) lists: Pool,
     pub(super) singles: Pool,
     pub(super) owners: Owners,
@@ -66,7 +68,7 @@ pub(crate) struct Service {
 type Answers = BoxStream<'static, Result<Bytes, Status>>;
 pub(super) type Handler = fn(Arc<Service>, Caller, Request) -> BoxFuture<'static, Response>;
 
-/// Each call with its path in gRPC, and its paths in the gateway behind `/v3`.
+/// Each row has a call's path in gRPC, its paths in the JSON gateway without the prefix `/v3`, and its handler.
 #[rustfmt::skip]
 pub(super) const CALLS: &[(&str, &[&str], Handler)] = &[
     ("/etcdserverpb.KV/Range", &["/kv/range"], unary::<pb::RangeRequest>),
@@ -111,7 +113,8 @@ pub(super) const CALLS: &[(&str, &[&str], Handler)] = &[
     ("/etcdserverpb.Auth/RoleRevokePermission", &["/auth/role/revoke"], unary::<pb::AuthRoleRevokePermissionRequest>),
 ];
 
-/// What a request's connection and headers say.
+/// What the connection and the headers of a request say: its protocol, its caller's rights, and whether the client has
+/// set etcd's `hasleader` option.
 #[derive(Clone)]
 pub(super) struct Caller {
     wire: Wire,
@@ -119,7 +122,7 @@ pub(super) struct Caller {
     requires_leader: bool,
 }
 
-/// Gives a request to its handler, if its caller may use the path `call` of gRPC.
+/// Passes a request to its handler, if the caller may use the gRPC path `call`. Otherwise answers with the refusal.
 pub(super) fn enter(
     service: Arc<Service>,
     wire: Wire,
@@ -132,7 +135,8 @@ pub(super) fn enter(
     match service.admit(&request, call) {
         Ok(access) => handler(service, Caller { wire, access, requires_leader }, request),
         Err(status) => answer(wire, async move {
-            // An unread body would end a connection of HTTP/1, and its client might not learn that it must log in.
+            // Read the body first. An unread body would close an HTTP/1 connection, and the client might miss the
+            // answer that tells it to log in.
             if wire == Wire::Json {
                 let _ = service.bounded_message(wire, request, MAX_STREAMED_BYTES).await;
             }
@@ -142,7 +146,7 @@ pub(super) fn enter(
 }
 
 impl Service {
-    /// Finds a request's caller (J1), and judges it by a path.
+    /// Finds the caller of a request by its token or its certificate (J1), and checks that it may use `path`.
     pub(super) fn admit(&self, request: &Request, path: &Uri) -> Result<Access, Status> {
         static TOKEN: HeaderName = HeaderName::from_static("token");
         let headers = request.headers();
@@ -160,7 +164,7 @@ impl Service {
         admitted.map_err(|refusal| self.member.failure(&of_refusal(refusal)))
     }
 
-    /// The message of a call that has only one.
+    /// Reads the message of a unary call.
     fn message(&self, wire: Wire, request: Request) -> impl Future<Output = Result<Bytes, Status>> {
         self.bounded_message(wire, request, self.member.front.config().max_request_bytes + SPARE_BYTES)
     }
@@ -169,11 +173,12 @@ impl Service {
         let mut messages = self.messages(wire, request.into_body(), max_bytes);
         let silent = |_| Status::deadline_exceeded("raftyard: the request's message has not come");
         let message = timeout(MESSAGE_TIMEOUT, messages.next()).await.map_err(silent)??;
-        // The gateway takes an empty body for an empty request.
+        // etcd's JSON gateway treats an empty body as an empty request.
         Ok(message.unwrap_or(Bytes::from_static(if wire == Wire::Json { b"{}" } else { b"" })))
     }
 
-    /// Waits for a lock or an election. The wait takes no part of the bound of requests.
+    /// Serves Lock or Campaign: puts the caller's key, and waits until the caller holds the lock or has won the
+    /// election. The wait does not count against the server's limit of requests in progress.
     async fn compete<C: Call<Answer = Candidate>>(
         &self,
         caller: Caller,
@@ -192,7 +197,7 @@ impl Service {
         result.map_err(|error| self.member.failure(&error))
     }
 
-    /// Ends the answers of a stream when its client loses its rights, or must go to another server.
+    /// Ends a stream of answers with an error when its client loses its rights, or must go to another server.
     fn until_dismissal(&self, requires_leader: bool, revoked: BoxFuture<'static, Error>, answers: Answers) -> Answers {
         let end = select(revoked, self.member.dismissal(requires_leader).boxed());
         let mut answers = answers.take_until(end.map(|end| end.factor_first().0).boxed());
@@ -206,8 +211,8 @@ impl Service {
         Messages::new(wire, body, max_bytes, self.bounds.intake.hold())
     }
 
-    /// Serves one message of a call within the server's bounds. Gives the answer's memory too. `finish` gives the
-    /// answer its last form, and tells its bytes.
+    /// Decodes, authorizes and runs one message within the server's limits. Returns the answer, and the reservation of
+    /// its memory. `finish` converts the answer to its final form, and returns its size too.
     async fn serve<C: Call, T>(
         &self,
         Caller { wire, mut access, requires_leader }: Caller,
@@ -229,7 +234,8 @@ impl Service {
         let (kind, bytes) = (C::LABEL.value(), message.len());
         let report = Report { kind, access: &access, source: Source::Etcd, key: &key, bytes, conflict: None };
         let mut running = self.activity.begin(report);
-        // It lasts until the answer is encoded, which is much of a list's work.
+        // The request keeps its slot in the user's window (J20) until the answer is encoded, because encoding is much
+        // of the work of a large Range.
         let (verdict, _turn) = match self.bounds.fairness.enter(access.rights(), request.cost(), bytes) {
             Entry::Now(turn) => (verdict, turn),
             Entry::Later(waiter) => {
@@ -238,7 +244,8 @@ impl Service {
             Entry::Never(busy) => (verdict.and(Err(Error::of_bound(busy))), None),
         };
         let answer = match verdict.map(|leases| (leases, self.bounds.admission.admit(message.len()))) {
-            // etcdctl takes a denied read for good health.
+            // A standby cluster answers "standby" in place of "denied", because `etcdctl` takes a denied read for good
+            // health.
             Err(_) if self.member.front.is_standby() && matches!(C::LABEL, EtcdCall::Range) => Err(Error::Standby),
             Err(refusal) => Err(refusal),
             _ if requires_leader && self.member.is_cut_off() => Err(Error::NoLeader),
@@ -322,7 +329,8 @@ fn observe(service: Arc<Service>, caller: Caller, request: Request) -> BoxFuture
         let revoked = revocation(access.clone(), move |check| check.observe(&observed));
         let member = Arc::clone(&service.member);
         let answers = leaders.map(move |leader| {
-            // The answer may be younger than a policy that `revoked` has not seen yet.
+            // This answer may have been read after a change of the policy that `revoked` has not seen yet. So check
+            // again.
             access.refresh();
             let leader = Check::new(&access).observe(&name).map_err(of_stream).and(leader);
             Ok(wire.encode(&leader.map_err(|error| member.failure(&error))?, true))
@@ -335,14 +343,15 @@ fn snapshot(service: Arc<Service>, caller: Caller, request: Request) -> BoxFutur
     let Caller { wire, mut access, requires_leader } = caller;
     answer(wire, async move {
         let pb::SnapshotRequest {} = wire.decode(service.message(wire, request).await?)?;
-        // Before the refresh: the caller gets no policy that it was not judged by.
+        // Read the policy before the rights are refreshed. The snapshot contains this policy, and must not contain a
+        // newer one than the caller was checked against.
         let rules = service.auth.judge.rules();
         access.refresh();
         Check::new(&access).need(Need::Root).map_err(|error| service.member.failure(&error))?;
         access.audit_reading();
         let (out, parts) = futures::channel::mpsc::channel(1);
         let member = Arc::clone(&service.member);
-        // A task, because a snapshot must end also when its client reads nothing.
+        // The snapshot is written in a task, because it must be able to end even if its client reads nothing.
         let saved = tokio::spawn(async move {
             member.front.snapshot(rules.policy(), out).await.map_err(|error| member.failure(&error))
         });
@@ -361,7 +370,8 @@ fn answer(
     response.map(move |response| response.unwrap_or_else(|status| wire.refusal(status))).boxed()
 }
 
-/// Returns the messages of a stream, up to the first error. Each message comes with the position of its end in the body.
+/// Returns the messages of a client's stream, up to the first error. Each message comes with the position of its end in
+/// the request's body.
 fn streamed(service: &Service, wire: Wire, request: Request) -> BoxStream<'static, Result<(Bytes, u64), Status>> {
     let messages = service.messages(wire, request.into_body(), MAX_STREAMED_BYTES);
     stream::try_unfold(messages, async |mut messages| {
@@ -403,7 +413,7 @@ fn renew(service: Arc<Service>, caller: Caller, message: Bytes) -> impl Future<O
 fn watch(service: Arc<Service>, caller: Caller, request: Request) -> BoxFuture<'static, Response> {
     let Caller { wire, access, requires_leader } = caller;
     let version = request.version();
-    // A request without sense ends the stream, and the client gets the reason.
+    // A malformed request ends the stream, and the client gets the reason.
     let (failure, failed) = futures::channel::oneshot::channel();
     let failure = Mutex::new(Some(failure));
     let decode = move |message: Result<(Bytes, u64), Status>| {
@@ -420,7 +430,8 @@ fn watch(service: Arc<Service>, caller: Caller, request: Request) -> BoxFuture<'
     };
     let requests = streamed(&service, wire, request).map(decode).filter_map(ready);
     let stream = service.member.front.watch(requests.boxed(), requires_leader).judged(Box::new(access.clone()));
-    // A watch has a longer patience of its own, because "no leader" ends it for good (E6).
+    // A watch is not ended as soon as the server is cut off. It has a longer timeout of its own, because clients do not
+    // resume a watch after "no leader" (E6).
     let stopped = service.member.dismissal(false);
     let failed = async move {
         tokio::select! {
@@ -431,8 +442,8 @@ fn watch(service: Arc<Service>, caller: Caller, request: Request) -> BoxFuture<'
     respond(wire, service.outbox.serve(stream, failed.boxed(), wire, version, access))
 }
 
-/// The gateway waits for the first answer, so that an early error has its own status of HTTP. A client of gRPC may wait
-/// for the headers before it sends a request.
+/// Builds the response for a stream of answers. For JSON it waits for the first answer, so that an early error gets its
+/// own HTTP status. For gRPC it does not wait, because the client may wait for the headers before it sends a request.
 fn respond(wire: Wire, mut answers: Answers) -> BoxFuture<'static, Response> {
     async move {
         if wire == Wire::Grpc {
@@ -447,7 +458,8 @@ fn respond(wire: Wire, mut answers: Answers) -> BoxFuture<'static, Response> {
     .boxed()
 }
 
-/// A login takes no part of the bound of requests: wrong passwords must not keep other calls out (J17).
+/// Serves a login. Logins do not count against the limit of requests in progress, because a flood of wrong passwords
+/// must not keep other calls out (J17).
 fn authenticate(service: Arc<Service>, caller: Caller, request: Request) -> BoxFuture<'static, Response> {
     let Caller { wire, access, .. } = caller;
     answer(wire, async move {

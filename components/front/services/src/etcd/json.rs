@@ -1,8 +1,8 @@
-//! etcd's messages as JSON, in the form of its gateway.
+//! Reads and writes etcd's messages as JSON, in the form that etcd's JSON gateway (grpc-gateway) uses.
 //!
 //! Bytes are base64, and numbers of 64 bits are strings. An answer leaves out each field that has its default. A
-//! request may name a field as `range_end` or as `rangeEnd`, may give a number or an enum in both forms, and may have
-//! unknown fields.
+//! request may name a field as `range_end` or as `rangeEnd`, and may have unknown fields. It may give a number bare or
+//! as a string, and an enum by its name or by its number.
 
 use std::fmt::Write;
 
@@ -19,6 +19,8 @@ use serde_json::Value;
 
 /// A request, or a field of one.
 pub trait FromJson: Sized {
+    /// Reads the value from JSON.
+    ///
     /// # Errors
     /// A sentence about the first value that does not fit.
     fn from_json(value: &Value) -> Result<Self, String>;
@@ -29,7 +31,7 @@ pub trait ToJson {
     /// Appends the JSON to a text.
     fn write_json(&self, out: &mut String);
 
-    /// Whether a message leaves this value out.
+    /// Returns whether this is the default value, which a message leaves out.
     fn is_default(&self) -> bool {
         false
     }
@@ -48,7 +50,7 @@ impl FromJson for Bytes {
 
 impl FromJson for i64 {
     fn from_json(value: &Value) -> Result<Self, String> {
-        // Lua writes 14 digits, so a larger number in this form may be a rounded revision.
+        // Lua writes numbers as floats with 14 digits. A larger float may be a rounded revision, and is refused.
         let whole = || value.as_f64().filter(|number| number.fract() == 0.0 && number.abs() < 1e14);
         let number = value.as_i64().or_else(|| value.as_str()?.parse().ok()).or_else(|| Some(whole()? as Self));
         number.ok_or_else(|| "give a whole number of 64 bits, bare or as a string".to_owned())
@@ -83,13 +85,13 @@ fn list<T>(value: &Value, element: impl Fn(&Value) -> Result<T, String>) -> Resu
     value.as_array().ok_or("give a list")?.iter().map(element).collect()
 }
 
-/// The number of an enum's value.
+/// Reads an enum by its name or by its number, and returns the number.
 fn variant<E: Into<i32>>(value: &Value, by_name: fn(&str) -> Option<E>) -> Result<i32, String> {
     let number = value.as_str().and_then(by_name).map(Into::into).or_else(|| value.as_i64()?.try_into().ok());
     number.ok_or_else(|| "unknown value for this enum: give its name in capitals, or its number".to_owned())
 }
 
-/// A field of an object, under either spelling of its name. `null` counts as absent.
+/// Reads a field of an object, whose name may be in snake case or in camel case. `null` counts as absent.
 fn field<T>(object: &Value, name: &str, read: impl Fn(&Value) -> Result<T, String>) -> Result<Option<T>, String> {
     if !object.is_object() && !object.is_null() {
         return Err("give an object".to_owned());
@@ -100,15 +102,16 @@ fn field<T>(object: &Value, name: &str, read: impl Fn(&Value) -> Result<T, Strin
     value.map(read).transpose().map_err(|problem| format!("{name}: {problem}"))
 }
 
-/// The first of two expressions that is given.
+/// Expands to the first of one or two expressions. The macros below use it to give an optional argument a default.
 macro_rules! first {
     ($first:expr $(, $second:expr)?) => {
         $first
     };
 }
 
-/// Each field has its name in JSON behind `=`, if that differs, and its reader behind `by`, if its type does not say
-/// enough.
+/// Implements `FromJson` for each listed message. `field = "name"` gives the field another name in JSON.
+/// `field by reader` gives it a reader of its own, as an enum needs: its type is only `i32`. The cases of a `oneof`
+/// follow `;`.
 macro_rules! requests {
     ($($message:ident {
         $($field:ident $(= $name:literal)? $(by $read:expr)?),*

@@ -1,4 +1,7 @@
-//! All hashing of passwords, on one thread (J17).
+//! Hashes and checks all passwords on one thread, so that logins cannot take more than one core (J17).
+//!
+//! The logins of one user name from one IP address (a *machine*) form a queue, and run one at a time. So a client that
+//! guesses passwords fills only its own queue. A cache of the last good password makes repeated logins cheap.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -13,14 +16,15 @@ use tokio::sync::{OwnedMutexGuard, oneshot};
 
 use crate::access::random_secret;
 
-/// The most queues, and the most of one machine. Each has at most one job at the thread.
+/// The limits on the number of queues: in all, and for one IP address. Each queue has at most one job at the thread.
 const MAX_QUEUES: usize = 256;
 const MAX_QUEUES_OF_MACHINE: usize = 64;
-/// The most logins in a queue.
+/// At most this many logins wait in one queue.
 const MAX_WAITING: usize = 8192;
-/// More users with a password do not fit a policy, so only deleted users fill the cache.
+/// The cache is cleared at this size. A policy cannot hold more users with a password, so only deleted users can fill
+/// the cache.
 const MAX_KNOWN: usize = 4096;
-/// The thread gets a quarter of a busy core. With less, a busy server would let logins time out.
+/// With this nice value the thread gets a quarter of a busy core. With less, logins would time out on a busy server.
 const NICENESS: i32 = 5;
 
 pub(super) type Machine = Option<IpAddr>;
@@ -29,10 +33,10 @@ type Job = Box<dyn FnOnce() + Send>;
 
 pub(super) struct Logins {
     queues: Mutex<BTreeMap<(Machine, String), Weak<Queue>>>,
-    /// For each user: a stored hash, and the HMAC of the password that fits it.
+    /// The cache. For each user it has the stored hash, and the HMAC of the password that has matched this hash.
     known: Arc<Mutex<BTreeMap<String, (Password, Secret)>>>,
     key: hmac::Key,
-    /// The thread begins with the first job, and ends with this sender.
+    /// Sends jobs to the thread. The thread starts with the first job, and ends when this sender is dropped.
     jobs: Mutex<Option<mpsc::Sender<Job>>>,
 }
 
@@ -42,15 +46,17 @@ impl Logins {
         Self { queues: Mutex::default(), known: Arc::default(), key, jobs: Mutex::default() }
     }
 
-    /// Hashes a new password. All those of a machine share the queue of the empty name.
+    /// Hashes a new password. All new passwords from one IP address share a queue, which has the empty user name.
     pub(super) async fn hash(&self, from: Machine, password: String, level: u32) -> Result<Password, Error> {
         let turn = self.queue(from, "")?.lock_owned().await;
         self.run(turn, move || Password::at_level(level, &password, random_secret())).await
     }
 
+    /// Returns whether `guess` is the password of the hash `stored`.
     pub(super) async fn fits(&self, from: Machine, name: &str, guess: String, stored: Password) -> Result<bool, Error> {
         let turn = self.queue(from, name)?.lock_owned().await;
-        // Only in the turn: otherwise the lack of a quick answer would tell of a wrong guess for free.
+        // Look at the cache only at the head of the queue. If a right password were answered before the wait, the lack
+        // of a quick answer would reveal a wrong guess without the cost of a hash.
         let mut digest = Secret::default();
         digest.0.copy_from_slice(hmac::sign(&self.key, guess.as_bytes()).as_ref());
         if self.known.lock().get(name) == Some(&(stored, digest)) {
@@ -88,7 +94,7 @@ impl Logins {
         Ok(queue)
     }
 
-    /// The turn lasts to the end of the work, also if the caller leaves.
+    /// Runs `work` on the thread. The queue stays locked until the work ends, even if the caller disconnects.
     async fn run<T: Send + 'static>(
         &self,
         turn: OwnedMutexGuard<()>,
@@ -102,7 +108,8 @@ impl Logins {
         result.await.map_err(|_| Error::TooManyRequests)
     }
 
-    /// Drops the job if the system gives no thread.
+    /// Sends a job to the thread, and starts the thread if necessary. Drops the job if the system cannot start a
+    /// thread.
     fn send(&self, job: Job) {
         let mut jobs = self.jobs.lock();
         if jobs.is_none() {
@@ -128,7 +135,7 @@ mod tests {
 
     use super::*;
 
-    /// The test stands in for the thread, and so sees each hash.
+    /// Returns `Logins` whose jobs the test runs itself, so that it sees each hash.
     fn without_thread() -> (Logins, mpsc::Receiver<Job>) {
         let (sender, jobs) = mpsc::channel();
         (Logins { jobs: Mutex::new(Some(sender)), ..Logins::new() }, jobs)

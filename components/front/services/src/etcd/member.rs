@@ -1,4 +1,9 @@
-//! What a server says of itself, also without a quorum, and when it sends its clients away (E13).
+//! Presents this server as a member of an etcd cluster: Status, MemberList, alarms and metrics. These also answer
+//! without a quorum.
+//!
+//! A task probes the cluster twice a second. The server is *cut off* while the probe fails. Streams and waiting calls
+//! end when the server stops, when its cluster is a standby, or when it is cut off and the client requires a leader.
+//! The clients then try another server (E13).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,27 +24,28 @@ use tonic::Status;
 
 use super::wire::status;
 
-/// The pause between two questions to the cluster, and the wait after which the server is cut off. Go's client renews a
-/// lease of 10 s each 3.3 s, and must have the time to try another server.
+/// The pause between two probes of the cluster, and the wait after which the server counts as cut off. etcd's Go client
+/// sends a keep-alive for a lease of 10 s every 3.3 s, and must have the time to try another server.
 const PROBE_PAUSE: Duration = Duration::from_millis(500);
 const PROBE_TIMEOUT: Duration = Duration::from_millis(2500);
 /// The pause between two reads of the members doubles up to this time.
 const LIST_PAUSE: Duration = Duration::from_secs(60);
-/// The alarm stays so long after the disks of other servers have refused a write.
+/// The NOSPACE alarm stays for this time after a write was refused for a full disk, which may be that of another
+/// server.
 const ALARM_TIME: Duration = Duration::from_secs(10);
 
-/// One server, as a member of etcd.
+/// This server in its role as a member of etcd.
 pub struct Member {
-    /// Answers the calls.
+    /// The etcd gateway, which runs etcd's calls as transactions.
     pub front: Front,
-    /// The version of etcd that the server names.
+    /// The version of etcd that the server claims to be.
     pub(super) version: String,
     store: StoreHandle,
     pd: PdClient,
     /// The bytes of the store on its disk.
     used_bytes: IntGauge,
     state: watch::Sender<State>,
-    /// The last list that the cluster has given.
+    /// The list of members as it was last read from the cluster.
     members: Mutex<Vec<pb::Member>>,
     refused_at: Mutex<Option<Instant>>,
 }
@@ -85,7 +91,7 @@ impl Member {
         }
     }
 
-    /// Ends all streams, and all waits for locks.
+    /// Ends all streams, and all calls that wait for a lock or an election.
     pub fn stop(&self) {
         self.state.send_modify(|state| state.is_stopping = true);
     }
@@ -94,7 +100,8 @@ impl Member {
         self.state.borrow().is_cut_off
     }
 
-    /// Completes when a lasting call must go to another server, with the error for it.
+    /// Returns a future that completes when a stream or a waiting call must go to another server. Its output is the
+    /// error for the client.
     pub fn dismissal(&self, requires_leader: bool) -> impl Future<Output = Error> + use<> {
         let mut state = self.state.subscribe();
         async move {
@@ -114,7 +121,7 @@ impl Member {
         async move { drop(state.wait_for(|state| state.is_stopping).await) }
     }
 
-    /// Whether the cluster answers a question before the server counts as cut off.
+    /// Returns whether a request to the cluster succeeds before this server counts as cut off.
     async fn reaches(&self, question: impl Future<Output = Result<(), Error>>) -> bool {
         tokio::select! {
             answer = question => answer.is_ok(),
@@ -139,7 +146,8 @@ impl Member {
         Ok(pb::MemberListResponse { header: self.front.header(), members: self.members.lock().clone() })
     }
 
-    /// Each server that reaches the cluster names itself as the leader, because none passes requests on to another.
+    /// Answers Status. Each server that reaches the cluster names itself as the leader, because no server passes etcd's
+    /// requests on to another one.
     pub(super) async fn status(&self) -> pb::StatusResponse {
         let has_leader = self.reaches(self.front.sync()).await;
         let cause = if self.front.is_standby() { Error::Standby } else { Error::NoLeader };
@@ -158,7 +166,8 @@ impl Member {
         }
     }
 
-    /// Counts the failure of a call, and gives its status.
+    /// Counts a failed call in the metrics, and returns its gRPC status. An error for a full disk also raises the
+    /// alarm.
     pub(super) fn failure(&self, error: &Error) -> Status {
         self.front.metrics().failures[error.label()].inc();
         if *error == Error::NoSpace {
@@ -171,7 +180,8 @@ impl Member {
         self.store.disk().is_full || self.refused_at.lock().is_some_and(|at| at.elapsed() < ALARM_TIME)
     }
 
-    /// The alarm ends by itself, so there is none to disarm.
+    /// Answers Alarm. The NOSPACE alarm ends by itself when there is space again, so a request to disarm it does
+    /// nothing.
     pub(super) fn alarms(&self, request: pb::AlarmRequest) -> Result<pb::AlarmResponse, Error> {
         if request.action() == AlarmAction::Activate {
             return Err(Error::Unserved("only a full disk raises an alarm".to_owned()));
@@ -181,7 +191,7 @@ impl Member {
         Ok(pb::AlarmResponse { header: self.front.header(), alarms })
     }
 
-    /// The metrics of etcd that probes and common alerts read, as text for Prometheus.
+    /// Returns those metrics of etcd that probes and common alerts read, in the text format of Prometheus.
     pub(super) fn metrics(&self) -> String {
         let own = self.front.metrics();
         let used = self.used_bytes.get();
@@ -193,7 +203,8 @@ impl Member {
             ("server_quota_backend_bytes", "gauge", "", used.saturating_add_unsigned(self.store.disk().available)),
             ("mvcc_db_total_size_in_bytes", "gauge", "", used),
             ("mvcc_db_total_size_in_use_in_bytes", "gauge", "", used),
-            // These are gauges. Strict checks refuse a gauge with such a name.
+            // These two are gauges. They are declared as untyped, because strict checks refuse a gauge whose name ends
+            // in `_total`.
             ("debugging_mvcc_watcher_total", "untyped", "", own.watchers.get()),
             ("debugging_mvcc_slow_watcher_total", "untyped", "", own.slow_watchers.get()),
         ];

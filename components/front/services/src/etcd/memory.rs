@@ -1,7 +1,8 @@
-//! Calls wait for the memory of their answers, in the order of their arrival (E16).
+//! Makes calls at the etcd port wait for the memory of their answers, in the order of their arrival (E16).
 //!
-//! The size of an answer shows only while it is read. So a call that is refused gives its memory back, and runs again
-//! when it is the first in the queue. A refusal always comes before the commit.
+//! The size of an answer becomes known only while the keys are read. So a call takes memory as it reads. If there is
+//! none, the call gives back what it has, joins a queue, and runs again from the start when it is the first there.
+//! Running again is safe for a write too, because memory is always refused before the commit.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,19 +15,23 @@ use types::RequestError;
 
 use crate::kv::{Answers, Reservation};
 
-/// The most calls in a queue. Each has a part of the bound of requests.
+/// At most this many calls wait in a queue. Each also counts against the server's limit of requests in progress.
 const MAX_WAITING: usize = 4096;
 const MAX_WAIT: Duration = Duration::from_secs(60);
-/// How often the first call looks for memory.
+/// The first call in the queue checks at this interval whether memory is free.
 const PAUSE: Duration = Duration::from_millis(5);
-/// A refused answer of at most this size first tries some spare memory, so it waits for no large one.
+/// An answer of at most this size that is refused first tries the spare memory. So it does not wait behind large
+/// answers.
 const SHORT_BYTES: usize = 1 << 20;
 
-/// Memory for answers, with its queue.
+/// A budget of memory for answers, with the queue of the calls that wait for it.
 pub(super) struct Pool {
     answers: Arc<Answers>,
+    /// A further, smaller budget for answers of at most `SHORT_BYTES`.
     spare: Arc<Answers>,
+    /// Each call in the queue holds one permit.
     places: Semaphore,
+    /// The first call in the queue holds this lock, and the others wait for it in order.
     first: Mutex<()>,
 }
 
@@ -34,7 +39,7 @@ pub(super) struct Pool {
 pub(super) struct Permit<'a> {
     pool: &'a Pool,
     pub(super) reservation: Arc<Reservation>,
-    /// What the last run needed when it was refused; 0 if it was not.
+    /// The bytes that the last run needed when it was refused memory, or 0 if it was not refused.
     lacking: AtomicUsize,
     turn: Option<(SemaphorePermit<'a>, MutexGuard<'a, ()>)>,
 }
@@ -54,6 +59,7 @@ impl Permit<'_> {
         Arc::ptr_eq(self.reservation.answers(), &self.pool.spare)
     }
 
+    /// Takes memory for more bytes of the answer. A call that has no memory yet is refused while others wait.
     pub(super) fn take(&self, bytes: usize) -> Result<(), RequestError> {
         let has_begun = self.turn.is_some() || self.reservation.is_taken();
         let may_take = if self.is_short() {
@@ -72,7 +78,8 @@ impl Permit<'_> {
         taken
     }
 
-    /// Call it after a failed run. True if the run has lacked memory, and there is room for another one now.
+    /// Waits for memory after a failed run. Returns true if the run failed for lack of memory, and there is now room to
+    /// run again.
     pub(super) async fn wait(&mut self) -> bool {
         let lacking = std::mem::take(self.lacking.get_mut());
         let pool = self.pool;
@@ -80,7 +87,7 @@ impl Permit<'_> {
             self.reservation = pool.spare.reserve();
             return true;
         }
-        // First: calls that kept their memory would wait for each other.
+        // Give the old memory back before the wait. Calls that kept their memory would wait for each other for ever.
         self.reservation = pool.answers.reserve();
         let wait = async {
             if self.turn.is_none() {

@@ -1,4 +1,5 @@
-//! What each message needs of its caller (J3), and etcd's words for a refusal. The audit has the details.
+//! Checks the keys of each etcd message against the caller's rights and against the quotas (J3). A refusal gets etcd's
+//! own error text, which names no key. The audit log has the details.
 
 use std::sync::Arc;
 
@@ -11,11 +12,11 @@ use tonic::Code;
 
 use crate::access::Access;
 
-/// Clients log in after each of these.
+/// etcd's clients log in again after each of these three errors.
 pub(super) const NO_NAME: Error = auth_error(Code::InvalidArgument, "etcdserver: user name is empty");
 const BAD_TOKEN: Error = auth_error(Code::Unauthenticated, "etcdserver: invalid auth token");
 const LOG_IN: Error = auth_error(Code::Unavailable, "raftyard: the stream has no valid token: log in, and call again");
-/// Clients go to another server.
+/// This server does not know the present policy. The code makes clients try another server.
 const REMOVED: Error = auth_error(
     Code::Unavailable,
     "raftyard: this server has left its cluster, or has lost its file POLICY: ask another server",
@@ -34,12 +35,14 @@ pub(super) fn of_refusal(refusal: Refusal) -> Error {
     }
 }
 
-/// An open stream cannot get another token, and clients open it again only after UNAVAILABLE (J7).
+/// Converts a missing or invalid token into the error that ends a stream. An open stream cannot get another token, and
+/// clients open it again only after UNAVAILABLE (J7).
 pub(super) fn of_stream(error: Error) -> Error {
     if error == NO_NAME || error == BAD_TOKEN { LOG_IN } else { error }
 }
 
-/// Completes when a lasting call is not allowed, which may be now.
+/// Returns a future that completes with an error as soon as a stream or a waiting call is not allowed. It runs the
+/// check at once, and again after each change of the policy.
 pub(super) fn revocation(
     mut access: Access,
     judge: impl Fn(&Check<'_>) -> Result<(), Error> + Send + 'static,
@@ -55,12 +58,13 @@ pub(super) fn revocation(
     })
 }
 
-/// Judges the parts of one message. Keys and ends are in etcd's form.
+/// Authorizes the parts of one message. Its methods take a key and a `range_end` as etcd's messages have them.
 pub(super) struct Check<'a> {
     access: &'a Access,
-    /// The leases that the message uses. To judge them takes a read, which is left to `owners`.
+    /// The leases that the message uses. Checking them needs a read from the cluster, which `owners.rs` does
+    /// afterwards.
     pub(super) leases: Vec<i64>,
-    /// The policy, while one of its prefixes is full.
+    /// The policy with the quotas. It is `None` while no prefix has used up its quota.
     pub(super) quotas: Option<Arc<Rules>>,
 }
 
@@ -95,7 +99,7 @@ impl<'a> Check<'a> {
         self.keys(key, end, true)
     }
 
-    /// For a write whose answer tells of the old pairs.
+    /// Checks a write whose answer reveals the old pairs. It needs the rights to write and to read.
     pub(super) fn swap(&self, key: &[u8], end: &[u8]) -> Result<(), Error> {
         self.write(key, end).and_then(|()| self.read(key, end))
     }
@@ -107,14 +111,15 @@ impl<'a> Check<'a> {
         self
     }
 
-    /// `ignore_value` shows no value, and `ignore_lease` attaches no key. So they need no more than a plain put.
+    /// Checks a Put. `ignore_value` reveals no value, and `ignore_lease` attaches no key to a lease. So they need no
+    /// more rights than a plain Put.
     pub(super) fn put(&mut self, put: &pb::PutRequest) -> Result<(), Error> {
         self.lease(put.lease);
         if put.prev_kv { self.swap(&put.key, &[]) } else { self.write(&put.key, &[]) }?;
         self.room(&[&put.key])
     }
 
-    /// For a put of the key that has these parts (J21).
+    /// Refuses a put below a prefix that has used up its quota (J21). The key is the concatenation of the parts.
     pub(super) fn room(&self, key: &[&[u8]]) -> Result<(), Error> {
         let Some(rules) = &self.quotas else { return Ok(()) };
         rules.full_prefixes().judge(&stored_key(&key.concat())).map_err(Error::Exhausted)
@@ -125,7 +130,7 @@ impl<'a> Check<'a> {
         if *prev_kv { self.swap(key, range_end) } else { self.write(key, range_end) }
     }
 
-    /// The decoders bound the depth.
+    /// Checks all compares and both branches of a Txn. The recursion is safe, because the decoders limit the depth.
     pub(super) fn txn(&mut self, txn: &pb::TxnRequest) -> Result<(), Error> {
         txn.compare.iter().try_for_each(|compare| self.read(&compare.key, &compare.range_end))?;
         txn.success.iter().chain(&txn.failure).try_for_each(|operation| match &operation.request {
@@ -137,7 +142,7 @@ impl<'a> Check<'a> {
         })
     }
 
-    /// The keys of a lock or an election lie below `name/` (E12).
+    /// Checks that the caller may read the keys of a lock or an election, which lie below `name/` (E12).
     pub(super) fn observe(&self, name: &[u8]) -> Result<(), Error> {
         self.read(&[name, b"/"].concat(), &[name, b"0"].concat())
     }
@@ -161,7 +166,7 @@ impl WatchJudge for Access {
     }
 
     fn refusal(&self, request: &pb::WatchCreateRequest) -> Option<String> {
-        // A watch takes the empty key for the least one.
+        // In a watch, the empty key means the smallest key, which is one zero byte.
         let key: &[u8] = if request.key.is_empty() { &[0] } else { &request.key[..] };
         let error = Check::new(self).read(key, &request.range_end).err()?;
         Some(format!("rpc error: code = {:?} desc = {error}", Code::from_i32(error.grpc_code())))

@@ -1,7 +1,11 @@
-//! The answers of all watch streams on their way to the clients, within one bound of memory (E6).
+//! Sends the answers of all watch streams to their clients, within one limit of memory (E6).
 //!
-//! A connection asks for more bytes only while its client reads, and gives no bytes back. So each stream has a task,
-//! which holds the answers and hands them over in small pieces. The task can end a stream that is not read.
+//! A connection asks for more bytes only while its client reads, and bytes that it has got cannot be taken back. So
+//! each stream has a task, which holds the answers and hands them to the connection in small pieces. If a client stops
+//! reading while other streams wait for memory, the task ends that stream and frees the memory.
+//!
+//! A *share* is the part of the memory that one stream holds. If the events of a revision do not fit, the stream drops
+//! them, waits for a share of their size, and reads the revision again.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -24,16 +28,18 @@ use super::wire::{Wire, status};
 use crate::access::Access;
 use crate::activity::{Activity, Source};
 
-/// Each stream may hold answers of this size without a share, so small events pass while large ones wait. Also the size
-/// of a piece.
+/// Each stream may hold this many bytes of answers without a share, so that small events pass while large ones wait.
+/// This is also the size of a piece on HTTP/2.
 const FREE_BYTES: usize = 16 << 10;
-/// While another stream waits for memory, a client with a share must take so many bytes within [`STALL_TIMEOUT`].
+/// While another stream waits for memory, a client with a share must read this many bytes (a *stride*) within
+/// [`STALL_TIMEOUT`].
 const STRIDE_BYTES: usize = 256 << 10;
-/// It is divided by the number of streams that wait, so that a long queue of unread streams ends soon.
+/// The time for one stride. It is divided by the number of waiting streams, so that a long queue of unread streams ends
+/// soon.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often a stalled stream looks at the queue. Also the least time for a stride.
+/// A stalled stream checks at this interval whether others wait. This is also the least time that a stride gets.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
-/// How long a stream keeps the share for a revision that it must first read again.
+/// A stream that has waited for a share keeps it for at most this time, while it reads the large revision again.
 const GRANT_TIMEOUT: Duration = Duration::from_secs(30);
 
 type Pieces = mpsc::Sender<Result<Bytes, Status>>;
@@ -42,7 +48,7 @@ type Pieces = mpsc::Sender<Result<Bytes, Status>>;
 pub(crate) struct Outbox {
     /// One permit is one byte. Streams get their shares in the order in which they ask.
     memory: Semaphore,
-    /// As much again for the large answers that connections of HTTP/1 hold as one chunk.
+    /// A second budget of the same size, for large answers that an HTTP/1 connection holds as one chunk.
     chunks: Arc<Semaphore>,
     max_bytes: usize,
     waiting: AtomicUsize,
@@ -64,7 +70,8 @@ impl Outbox {
         })
     }
 
-    /// The bytes of a stream's answers. They end with the stream's error, or with that of `failed`.
+    /// Starts the task of a watch stream, and returns the encoded answers. They end with the stream's error, or with
+    /// the output of `failed`.
     pub(super) fn serve(
         self: &Arc<Self>,
         stream: WatchStream,
@@ -123,11 +130,12 @@ impl Outbox {
                     "raftyard: the watch was not read while others waited for its memory: watch again from the next revision",
                 );
             }
-            // The watch that asked for the share may have been cancelled. An idle stream must not keep the memory from
-            // the others.
+            // Give the share up when the stream has caught up, or after the timeout. The watch that needed the share
+            // may have been cancelled, and an idle stream must not keep the memory from the others.
             let lacking = share.renew(has_grant && (!stream.is_behind() || Instant::now() >= grant_end));
             if lacking > 0 {
-                // A stream that counts as waiting, even for a moment, may end a slow one.
+                // Try without a wait first. A stream that counts as waiting, even for a moment, may cause a slow stream
+                // to be ended.
                 share.permit = self.try_share(lacking);
                 if share.permit.is_none() {
                     share.permit = Some(self.wait_for_share(lacking).await);
@@ -137,7 +145,8 @@ impl Outbox {
         }
     }
 
-    /// False if the client has a share and is too slow, while others wait.
+    /// Hands the messages to the connection in pieces. Returns false if the stream has a share, and its client reads
+    /// too slowly while others wait.
     async fn send(&self, messages: Vec<Bytes>, has_chunks: bool, has_share: bool, pieces: &Pieces) -> bool {
         let mut since = Instant::now();
         let mut stride = 0;
@@ -151,7 +160,7 @@ impl Outbox {
                         return false;
                     }
                 }
-                // A copy: a slice would keep the whole message in memory while the connection holds the piece.
+                // Copy the piece. A slice would keep the whole message in memory while the connection holds the piece.
                 let owned = if piece.len() == message.len() { message.clone() } else { Bytes::copy_from_slice(piece) };
                 let _ = pieces.send(Ok(owned)).await;
                 stride += piece.len();
@@ -164,8 +173,9 @@ impl Outbox {
         true
     }
 
-    /// Some clients of the gateway take each chunk for a message. So a message is cut only while clients that do not
-    /// read hold all the memory for chunks. Gives the size of the pieces too.
+    /// Prepares a message for HTTP/1, and returns the size of its pieces with it. Some clients of the JSON gateway
+    /// parse each HTTP chunk as one message. So a message is cut only if clients that do not read hold all the memory
+    /// for chunks.
     async fn as_chunk(&self, message: Bytes) -> (usize, Bytes) {
         let permit = Arc::clone(&self.chunks).acquire_many_owned(self.permits(message.len()));
         if message.len() > STRIDE_BYTES
@@ -181,7 +191,7 @@ impl Outbox {
         patience.is_some_and(|patience| since.elapsed() >= patience.max(LOOK_INTERVAL))
     }
 
-    /// A revision that is larger than the memory gets all of it.
+    /// Returns the permits for this many bytes. A revision that is larger than the whole memory gets all of it.
     fn permits(&self, bytes: usize) -> u32 {
         bytes.min(self.max_bytes) as u32
     }
@@ -196,7 +206,7 @@ impl Outbox {
     }
 }
 
-/// A message that keeps its memory until the connection has written it.
+/// A message that keeps its memory permit until the connection has written it.
 struct Chunk {
     message: Bytes,
     _permit: OwnedSemaphorePermit,
@@ -230,7 +240,7 @@ struct Share<'a> {
     permit: Option<SemaphorePermit<'a>>,
     /// The bytes of the events in the stream's next answers.
     used: usize,
-    /// The bytes of the revision that did not fit; 0 if all did.
+    /// The size of the revision that did not fit into the memory, or 0 if all did.
     lacking: usize,
 }
 
@@ -252,10 +262,11 @@ impl Share<'_> {
         true
     }
 
-    /// Begins the next answers. Gives the size of the share that they need first, or 0.
+    /// Resets the counts after the answers were sent. Returns the size of the share that the stream must get before it
+    /// reads on, or 0.
     fn renew(&mut self, ends_grant: bool) -> usize {
-        // A share that was granted for a revision stays while only small answers pass, or the revision might never get
-        // its turn.
+        // A share that the stream has waited for stays while only small answers pass. Otherwise the large revision
+        // might never get its memory.
         if self.used > FREE_BYTES || self.lacking > 0 || ends_grant {
             self.permit = None;
         }

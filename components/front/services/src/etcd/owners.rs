@@ -1,4 +1,8 @@
-//! Who may use which lease (J15), and who may have another one (J19).
+//! Decides who may use which etcd lease (J15), and limits the number of leases of each user (J19).
+//!
+//! The user who grants a lease is its *owner*. The owner and root may renew the lease, revoke it and attach keys to it.
+//! Another user needs the right to write all attached keys. That check reads from the cluster, so its successes are
+//! cached.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,27 +17,28 @@ use tokio::time::sleep;
 use super::needs::Check;
 use crate::access::{Access, Judge};
 
-/// All that was allowed is forgotten after this time, or at this number.
+/// The cache of allowed uses is cleared after `MEMORY_TIME`, or when it has `MAX_REMEMBERED` entries.
 const MEMORY_TIME: Duration = Duration::from_secs(10);
 const MAX_REMEMBERED: usize = 1 << 17;
-/// The pause after a count of the leases is so many times as long as the count, within these limits.
+/// The pause after a count of all leases is `PAUSE_FACTOR` times the duration of the count, within the two limits.
 const PAUSE_FACTOR: u32 = 50;
 const MIN_PAUSE: Duration = Duration::from_secs(2);
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 
-/// A lease, the generation of a policy, and a user.
+/// An allowed use of a lease: the lease's id, the version of the policy, and the user's name.
 type Use = (i64, u64, String);
 
 pub(super) struct Owners {
     front: Front,
-    /// The leases of the cluster at the last count, and those that this server has granted since.
+    /// The number of leases of each user: those of the whole cluster at the last count, and those that this server has
+    /// granted since.
     leases: Shares,
-    /// What was allowed since a moment.
+    /// The cache of allowed uses, and the time when it was last cleared.
     allowed: Mutex<(Instant, BTreeSet<Use>)>,
 }
 
 impl Owners {
-    /// Counts the leases until the current runtime ends.
+    /// Creates the checker, and starts a task that counts the leases until the current runtime ends.
     pub(super) fn start(front: Front, judge: &Judge, max_leases: usize) -> Self {
         let leases = Shares::new("etcd leases", max_leases);
         judge.report(&leases);
@@ -41,7 +46,7 @@ impl Owners {
         Self { front, leases, allowed: Mutex::new((Instant::now(), BTreeSet::new())) }
     }
 
-    /// Counts a new lease in its user's share.
+    /// Counts a new lease for its user. Fails if the user has used up its share of `etcd.max-leases`.
     fn admit(&self, access: &Access) -> Result<(), Error> {
         if access.rights().limited_user().is_none() {
             return Ok(());
@@ -54,7 +59,8 @@ impl Owners {
         Ok(())
     }
 
-    /// Judges renewals and puts. A missing lease passes, because each call has its own answer for that.
+    /// Checks that the caller may use the leases of a keep-alive or a put. A lease that does not exist passes, because
+    /// each call has its own answer for that case.
     pub(super) async fn judge(&self, access: &Access, leases: &[i64]) -> Result<(), Error> {
         for &id in leases {
             if !self.with_allowed(access, id, |allowed, wanted| allowed.contains(&wanted)) {
@@ -107,7 +113,7 @@ impl Owners {
         self.front.for_user(access.rights()).enlist(request, owner).await
     }
 
-    /// A revoke deletes keys, so no earlier yes counts.
+    /// Revokes a lease if the caller may. A revoke deletes keys, so this check does not use the cache.
     pub(super) async fn revoke(
         &self,
         access: &Access,
@@ -131,13 +137,15 @@ impl Owners {
     }
 }
 
-/// Leases end by themselves, and other servers grant them too. So only a scan knows who has how many. Never ends.
+/// Counts the leases of each user again and again, and never returns. Leases expire by themselves, and other servers
+/// grant them too. So only a scan finds out who has how many.
 async fn keep_count(front: Front, judge: Judge, leases: Shares) {
     let mut pause = MIN_PAUSE;
     loop {
         sleep(pause).await;
         let began = Instant::now();
-        // The next grant of a user begins the counts again.
+        // No scan is needed while this server knows of no user with a lease. The next grant by a user starts the scans
+        // again.
         if !leases.holdings().is_empty()
             && let Ok(counts) = front.count_leases().await
         {

@@ -1,4 +1,4 @@
-//! The bound of the renewals that are in progress at a server.
+//! Limits the number of lease keep-alives that are in progress at a server.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -7,12 +7,12 @@ use parking_lot::Mutex;
 use rights::Rights;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
-/// Renewals that wait for a slow disk must leave room for other calls.
+/// The limit. Keep-alives that wait for a slow disk must leave room for other calls in the server's limit of requests.
 const MAX_RENEWALS: usize = 8192;
 
 pub(super) struct Renewals {
     all: Semaphore,
-    /// Each user has half of the places, so its backlog stands in no other user's way (J19).
+    /// Each user may hold half of the places, so that its backlog does not block the keep-alives of other users (J19).
     users: Mutex<BTreeMap<Arc<str>, Weak<Semaphore>>>,
 }
 
@@ -21,6 +21,7 @@ impl Renewals {
         Self { all: Semaphore::new(MAX_RENEWALS), users: Mutex::default() }
     }
 
+    /// Waits for a place of the user, and then for one of the server. Dropping the result frees both.
     pub(super) async fn enter(&self, rights: &Rights) -> (Option<OwnedSemaphorePermit>, Option<SemaphorePermit<'_>>) {
         let own = match rights.limited_user() {
             Some(user) => self.of_user(user).acquire_owned().await.ok(),

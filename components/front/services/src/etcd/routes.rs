@@ -1,4 +1,5 @@
-//! Which request of HTTP is which call, and the answers for all other paths.
+//! The router of the etcd port. It maps the paths of gRPC and of the JSON gateway to the calls, and serves the other
+//! paths, such as `/version` and `/health`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,16 +35,20 @@ use crate::http::guard::{Guard, keep_out};
 use crate::kv::SharedBounds;
 use crate::port::Shortcut;
 
-/// The gateway has had these prefixes in the versions of etcd. Clients choose one by `/version`.
+/// The path prefixes that the JSON gateway has had in the versions of etcd. A client chooses one by the answer of
+/// `/version`.
 const PREFIXES: [&str; 3] = ["/v3", "/v3beta", "/v3alpha"];
-/// The parts of etcd's gateway that have calls which are not served.
+/// These sections of etcd's JSON gateway have calls that are not served. Such a call gets "unimplemented", and not "not
+/// found".
 const UNSERVED: [&str; 2] = ["cluster", "maintenance"];
-/// The calls of these services begin in the task of their connection (E20).
+/// The calls of these services begin in the task of their connection, because a task of their own would cost more than
+/// their work (E20).
 const SHORT_SERVICES: [&str; 2] = ["/etcdserverpb.KV/", "/etcdserverpb.Lease/"];
 /// How long a health check waits for its read.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// All routes of the port, and the way of its short calls. `admin` changes the policy, as a store.
+/// Returns all routes of the port, and the shortcut that serves short calls without the router. `admin` sends changes
+/// of the RBAC policy to the coordinator, with the rights of a store.
 pub fn routes(
     member: Arc<Member>,
     bounds: SharedBounds,
@@ -87,15 +92,15 @@ pub fn routes(
         }
     }
     let shortcut = shortcut(Arc::clone(&service), guard.clone());
-    // The paths of gRPC too: a foreign web page can post any bytes.
+    // The guard against foreign web pages covers the gRPC paths too, because a web page can post any bytes.
     let router = http.merge(grpc).layer(from_fn_with_state(guard, keep_out));
     let probe = Arc::clone(&service);
     let health = HealthService::server(&[], move || check(Arc::clone(&probe)).map(|checked| checked.is_ok()).boxed());
     (Routes::from(router.with_state(service)).add_service(health), shortcut)
 }
 
-/// Takes the calls of gRPC about keys and leases. They pass the same guard and the same `enter` as in the router, which
-/// also answers each request that the guard refuses.
+/// Returns the shortcut for the gRPC calls about keys and leases. They pass the same guard against foreign web pages,
+/// and the same `enter`, as in the router. A request that the guard refuses goes to the router, which answers it.
 fn shortcut(service: Arc<Service>, guard: Guard) -> Shortcut {
     let is_short = |path: &str| SHORT_SERVICES.iter().any(|service| path.starts_with(service));
     let calls = CALLS.iter().filter(|(path, ..)| is_short(path));
@@ -111,7 +116,7 @@ fn shortcut(service: Arc<Service>, guard: Guard) -> Shortcut {
     })
 }
 
-/// Judges each path that is no call.
+/// Authorizes the paths that are not in `CALLS`, such as `/version`.
 async fn admit(State(service): State<Arc<Service>>, request: Request, next: Next) -> Response {
     let admitted = service.admit(&request, request.uri());
     match admitted {
@@ -130,7 +135,7 @@ async fn version(State(service): State<Arc<Service>>) -> Json<Value> {
     Json(json!({ "etcdserver": version, "etcdcluster": format!("{minor}.0") }))
 }
 
-/// Reads a key, as etcd does for its health.
+/// Checks the health by reading a key, as etcd does.
 async fn check(service: Arc<Service>) -> Result<(), Error> {
     let request = RangeRequest { key: "health".into(), count_only: true, ..Default::default() };
     timeout(HEALTH_TIMEOUT, service.member.front.range(request, &|_| Ok(())))

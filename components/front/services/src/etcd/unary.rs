@@ -1,4 +1,5 @@
-//! The requests with one answer: what each needs of its caller, and which part serves it.
+//! The table of etcd's requests that have one answer. Each row says which rights the request needs, and which function
+//! serves it.
 
 use bytes::Bytes;
 use etcd::{Budget, Candidate, Error, Front};
@@ -21,23 +22,23 @@ pub(super) trait Call: Message + Default + FromJson + 'static {
     type Answer: Send;
     const LABEL: EtcdCall;
 
-    /// Judges what the message needs beyond its path.
+    /// Checks the rights that the keys and leases of the message need. The path is checked already.
     fn judge(&self, check: &mut Check<'_>) -> Result<(), Error>;
 
-    /// Its first key, or no bytes.
+    /// Returns the request's first key for the slow log and the load samples. It is empty if the request has no key.
     fn first_key(&self) -> Bytes;
 
-    /// The key of its first compare.
+    /// Returns the key of the request's first compare.
     fn compared_key(&self) -> Option<Bytes> {
         None
     }
 
-    /// Whether an answer says that a compare has failed.
+    /// Returns whether an answer says that a compare has failed.
     fn is_conflict(_: &Self::Answer) -> bool {
         false
     }
 
-    /// Whether the answer may have any number of keys.
+    /// Returns whether the answer may have any number of keys.
     fn is_list(&self) -> bool;
 
     fn cost(&self) -> Cost {
@@ -109,7 +110,9 @@ macro_rules! calls {
     )*};
 }
 
-// A call without `needs` is judged by its path, and by `owners` or `auth` if these serve it.
+// A row reads `Request -> Answer, metric label, expression that serves it`. Then may follow `at` with its first key,
+// `needs` with its check, `list if` with the condition for `is_list`, and `compares`. A call without `needs` is
+// authorized by its path, and by `owners` or `auth` if these serve it.
 calls! { |request, check, access, budget, member, front, owners, auth|
     RangeRequest -> pb::RangeResponse, Range, front.range(request, budget), at Some(&request.key),
         needs check.read(&request.key, &request.range_end), list if !request.range_end.is_empty();
@@ -132,7 +135,7 @@ calls! { |request, check, access, budget, member, front, owners, auth|
     StatusRequest -> pb::StatusResponse, Other, member.status().map(Ok);
     AlarmRequest -> pb::AlarmResponse, Other, ready(member.alarms(request)),
         needs check.root_unless(request.action() == AlarmAction::Get);
-    // The stores give their space back by themselves.
+    // Defragment does nothing, because the stores free their space by themselves.
     DefragmentRequest -> pb::HeaderResponse, Other, ok(pb::HeaderResponse { header: front.header() });
     LockRequest -> Candidate, Txn,
         owners.enlist(access, pb::CampaignRequest { name: request.name, lease: request.lease, value: Bytes::new() }),
@@ -182,9 +185,9 @@ fn first_key(txn: &pb::TxnRequest) -> Option<&Bytes> {
     key.or(txn.compare.first().map(|compare| &compare.key))
 }
 
-/// Judges a message by the present policy. Gives the leases that it uses, which `owners` must still judge.
+/// Authorizes a message by the present policy. Returns the leases that it uses, which `owners.rs` must still check.
 pub(super) fn judge(access: &mut Access, request: &impl Call) -> Result<Vec<i64>, Error> {
-    // The message may come long after the headers.
+    // The message may come long after the headers. If the policy has changed since, check the path again.
     if access.refresh() {
         Check::new(access).need(access.need_of_call())?;
     }

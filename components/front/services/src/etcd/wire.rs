@@ -1,4 +1,4 @@
-//! The two protocols of the etcd port: how each one frames messages and tells errors.
+//! The two protocols of the etcd port, gRPC and the JSON gateway: how each one frames messages and reports errors.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -20,10 +20,10 @@ use tonic::{Code, Status};
 use super::json::{FromJson, ToJson};
 use crate::kv::{Held, gunzip};
 
-/// A message of gRPC begins with a flag and its length.
+/// A gRPC message begins with a flag for compression and with its length.
 const HEAD_BYTES: usize = 5;
 const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
-/// How long a client may stop in the middle of a message.
+/// A client may pause for at most this time in the middle of a message.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub(super) enum Wire {
     Json,
 }
 
-/// The status of an error of the front.
+/// Converts an error of the crate `etcd` into a gRPC status.
 pub(super) fn status(error: &etcd::Error) -> Status {
     Status::new(Code::from_i32(error.grpc_code()), error.to_string())
 }
@@ -49,7 +49,7 @@ impl Wire {
         decoded.map_err(Status::invalid_argument)
     }
 
-    /// The bytes of an answer. On a stream the gateway wraps each answer, and gives it a line.
+    /// Encodes an answer. On a JSON stream, each answer is wrapped in a `result` object and gets a line of its own.
     pub(super) fn encode(self, answer: &(impl Message + ToJson), is_streamed: bool) -> Bytes {
         if self == Self::Json {
             let mut text = String::from(if is_streamed { "{\"result\":" } else { "" });
@@ -65,7 +65,7 @@ impl Wire {
         bytes.into()
     }
 
-    /// The response with one answer.
+    /// Builds the response of a unary call.
     pub(super) fn answer(self, encoded: Bytes) -> Response {
         match self {
             Self::Grpc => self.response(stream::iter([Frame::data(encoded), self.end(&Status::ok(""))]).boxed()),
@@ -73,7 +73,7 @@ impl Wire {
         }
     }
 
-    /// The response of a call that has failed before its first answer.
+    /// Builds the response of a call that has failed before its first answer.
     pub(super) fn refusal(self, status: Status) -> Response {
         if self == Self::Grpc {
             return status.into_http();
@@ -82,7 +82,7 @@ impl Wire {
         (http_status(status.code()), axum::Json(body)).into_response()
     }
 
-    /// The response with a stream of answers. It ends at the first error.
+    /// Builds a response with a stream of answers. The stream ends at the first error.
     pub(super) fn stream(self, answers: BoxStream<'static, Result<Bytes, Status>>) -> Response {
         let frames = stream::unfold(Some(answers), move |answers| async move {
             let mut answers = answers?;
@@ -163,7 +163,7 @@ impl Wire {
     }
 }
 
-/// As etcd's gateway has them.
+/// Returns the HTTP status that etcd's JSON gateway uses for a gRPC code.
 fn http_status(code: Code) -> StatusCode {
     match code {
         Code::InvalidArgument | Code::OutOfRange => StatusCode::BAD_REQUEST,
@@ -179,7 +179,7 @@ fn http_status(code: Code) -> StatusCode {
     }
 }
 
-/// The messages in the body of a request.
+/// Splits the body of a request into its messages.
 pub(super) struct Messages {
     wire: Wire,
     body: BodyDataStream,
@@ -187,7 +187,7 @@ pub(super) struct Messages {
     /// All bytes that have come from the body.
     read_bytes: u64,
     max_bytes: usize,
-    /// The buffer's part of the memory for unfinished messages.
+    /// Counts the buffer in the server's memory budget for incomplete messages.
     held: Held,
 }
 
@@ -201,7 +201,7 @@ impl Messages {
         self.read_bytes - self.buffer.len() as u64
     }
 
-    /// `None` at the end of the body.
+    /// Returns the next message, or `None` at the end of the body.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         loop {
             let message = self.wire.split(&mut self.buffer, self.max_bytes, &mut self.held)?;
@@ -213,7 +213,7 @@ impl Messages {
                 return Ok(message);
             }
             let piece = if self.buffer.is_empty() {
-                // A stream may rest for long, and keeps no memory of its last message.
+                // Free the buffer. A stream may be idle for long, and should not keep the memory of its last message.
                 self.buffer = BytesMut::new();
                 self.body.next().await
             } else {
@@ -232,7 +232,8 @@ impl Messages {
         }
     }
 
-    /// The body has ended, and the buffer has bytes that did not look like a whole message.
+    /// Handles the bytes that are left in the buffer when the body ends. They may be a whole JSON value that `split`
+    /// has not parsed. Anything else is an error.
     fn rest(&mut self) -> Result<Option<Bytes>, Status> {
         let mut values = Deserializer::from_slice(&self.buffer).into_iter::<IgnoredAny>();
         let is_whole = self.wire == Wire::Json && matches!(values.next(), Some(Ok(_)));
@@ -256,7 +257,7 @@ mod tests {
     use super::*;
     use crate::kv::Intake;
 
-    /// All messages of a body that comes in pieces of this size, and how the body ends.
+    /// Reads a body that arrives in pieces of this size. Returns its messages, and the code of the error at its end.
     async fn read(wire: Wire, bytes: &[u8], piece: usize) -> (Vec<Bytes>, Option<Code>) {
         let pieces: Vec<_> = bytes.chunks(piece).map(|piece| Ok::<_, Infallible>(piece.to_vec())).collect();
         let mut messages =

@@ -1,4 +1,4 @@
-//! Why there is no proper answer over HTTP.
+//! The error type of the HTTP handlers, and its conversions from the errors of a store and of the coordinator.
 //!
 //! The main port sends an error as a JSON string, as PD does. The status port sends an object: see [`as_object`].
 
@@ -16,10 +16,10 @@ use types::{RequestError, hex};
 use crate::failure::http_status;
 use crate::pd::refusal::status;
 
-/// The answer of a path.
+/// The result of an HTTP handler.
 pub type Answer = Result<Json<Value>, HttpError>;
 
-/// A request that is not served.
+/// The error for an HTTP request that is not served.
 #[derive(Clone, Debug)]
 pub struct HttpError {
     /// The status of the answer.
@@ -29,7 +29,7 @@ pub struct HttpError {
     pub details: Map<String, Value>,
 }
 
-/// An error with this status.
+/// Returns an error with this status and message.
 pub fn refuse(status: StatusCode, message: impl Display) -> HttpError {
     HttpError { status, message: message.to_string(), details: Map::new() }
 }
@@ -43,10 +43,10 @@ pub async fn as_object(mut response: Response) -> Response {
     response.map(|_| Value::Object(body).to_string().into())
 }
 
-/// The bytes that hex stands for.
+/// Decodes a key that is given in hex.
 ///
 /// # Errors
-/// For what is no hex.
+/// Status 400 if the text is not hex.
 pub fn from_hex(text: &str) -> Result<Vec<u8>, HttpError> {
     let wrong = || refuse(StatusCode::BAD_REQUEST, format!("{text:?} is no key in hex: give two digits a byte"));
     hex::decode(text).ok_or_else(wrong)

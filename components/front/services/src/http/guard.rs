@@ -1,6 +1,6 @@
-//! Keeps foreign web pages out. A browser in which an operator has such a page open reaches this port, and would carry
-//! the page's commands here; a page whose name is made to stand for this machine's address ("DNS rebinding") could read
-//! the answers too.
+//! Protects a port against foreign web pages (CSRF and DNS rebinding). An administrator's browser can reach this port,
+//! so a foreign page that is open there could send commands to it. If the page's host name is made to resolve to this
+//! machine ("DNS rebinding"), the page could read the answers too.
 //!
 //! | request | passes when |
 //! |---|---|
@@ -8,11 +8,14 @@
 //! | of a browser | `Host` is an IP address, `localhost`, or the host of an address that this process is configured with |
 //! | of a browser, neither GET nor HEAD | besides, `Origin` is the port's own and `Sec-Fetch-Site` is `same-origin` or `none`, as far as they are there |
 //!
-//! A browser shows itself by `Origin` or `Sec-Fetch-*`. Those are not enough: over plain HTTP to a name, browsers leave
-//! `Sec-Fetch-*` out, and `Origin` out of a GET of a page to its own origin, and a request to a rebound name looks just
-//! the same. Browsers always send `Accept-Language`, too, and no script can keep them from it. Programs do not send it,
-//! but for those that use the `fetch` of Node: it sends `Sec-Fetch-Mode` without `Sec-Fetch-Site`. A browser sends both
-//! or neither, and no script can set or remove one of them.
+//! A browser is recognized by the headers `Origin`, `Sec-Fetch-*` or `Accept-Language`. The first two are not enough.
+//! Over plain HTTP to a host name, browsers leave `Sec-Fetch-*` out. They also leave `Origin` out of a page's GET to
+//! its own origin, and a request to a rebound name is such a GET. But browsers always send `Accept-Language`, and no
+//! script can prevent that.
+//!
+//! Programs do not send these headers, except those that use the `fetch` of Node.js. That is recognized because it
+//! sends `Sec-Fetch-Mode` without `Sec-Fetch-Site`. A browser sends both or neither, and no script can set or remove
+//! one of them.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -43,18 +46,18 @@ pub(crate) enum Intrusion {
 }
 
 impl Guard {
-    /// Knows the hosts of this process's own addresses, which are `host:port`.
+    /// Creates a guard that accepts the host names in this process's own addresses, which have the form `host:port`.
     pub fn new<'a>(addresses: impl IntoIterator<Item = &'a str>) -> Self {
         let hosts = addresses.into_iter().filter_map(|address| address.parse::<Authority>().ok());
         Self(Arc::new(hosts.map(|address| address.host().to_ascii_lowercase()).collect()))
     }
 
-    /// Whether a request may be answered.
+    /// Checks whether a request may be answered.
     ///
     /// # Errors
-    /// When a foreign page may be behind it.
+    /// When a foreign page may have sent the request.
     pub(crate) fn admit(&self, request: &Request) -> Result<(), Intrusion> {
-        // HTTP/2 names the port in the address and not in a header.
+        // HTTP/2 has the host in the request's URI, and not in a `Host` header.
         let host = match request.headers().get(header::HOST) {
             Some(host) => String::from_utf8_lossy(host.as_bytes()),
             None => request.uri().authority().map_or("", Authority::as_str).into(),
@@ -62,7 +65,7 @@ impl Guard {
         self.check(request.method(), &host, request.headers())
     }
 
-    /// `host` is the port's name in the request.
+    /// Applies the table at the top of this file. `host` is the host and port that the request is addressed to.
     fn check(&self, method: &Method, host: &str, headers: &HeaderMap) -> Result<(), Intrusion> {
         let text = |name: &str| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
         let is_browser = headers.keys().any(|name| {
@@ -103,14 +106,14 @@ impl Guard {
     }
 }
 
-/// Refuses requests behind which a foreign page may be.
+/// The middleware that refuses requests which a foreign page may have sent.
 pub async fn keep_out(State(guard): State<Guard>, request: Request, next: Next) -> Response {
     let mut response = match guard.admit(&request) {
         Ok(()) => next.run(request).await,
-        // Kept open, the connection of a foreign page would use up a connection that a probe needs.
+        // Close the connection. A foreign page could otherwise use up the connections that health probes need.
         Err(intrusion) => ([(header::CONNECTION, "close")], refuse(StatusCode::FORBIDDEN, intrusion)).into_response(),
     };
-    // Nor may a foreign page take an answer for a script or a picture.
+    // These headers keep a foreign page from loading an answer as a script or an image.
     let headers = response.headers_mut();
     headers.insert("cross-origin-resource-policy", HeaderValue::from_static("same-origin"));
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
@@ -145,22 +148,22 @@ mod tests {
         let site = |site| ("sec-fetch-site", site);
         #[rustfmt::skip]
         let table: &[Row<'_>] = &[
-            // Programs, by any name.
+            // Programs pass with any host name.
             (&get, "store-0.stores.svc:20180", &[], "ok"),
             (&post, "store-0.stores.svc:20180", &[("user-agent", "curl/8")], "ok"),
             (&Method::DELETE, "pd", &[], "ok"),
             (&post, "", &[], "ok"),
             (&post, "store-0.stores.svc:20180", &[("accept-language", "*"), ("sec-fetch-mode", "cors")], "ok"),
-            // The port's own page, by each of the names that it has.
+            // The port's own page passes with each of the port's names.
             (&get, "127.0.0.1:20180", &[LANGUAGE, site("same-origin")], "ok"),
             (&post, "127.0.0.1:20180", &[LANGUAGE, origin("http://127.0.0.1:20180"), site("same-origin")], "ok"),
             (&post, "localhost:20180", &[origin("http://localhost:20180")], "ok"),
             (&post, "[::1]:20180", &[origin("https://[::1]:20180")], "ok"),
             (&post, "node-1.example", &[origin("http://Node-1.example")], "ok"),
             (&post, "10.0.0.5:20180", &[LANGUAGE, site("none")], "ok"),
-            // A link to the page may stand anywhere.
+            // Any site may link to the page.
             (&get, "10.0.0.5:20180", &[LANGUAGE, site("cross-site"), ("sec-fetch-mode", "navigate")], "ok"),
-            // Foreign pages that give orders.
+            // Foreign pages must not send commands.
             (&post, "127.0.0.1:20180", &[origin("http://evil.example")], "origin"),
             (&post, "127.0.0.1:20180", &[origin("null")], "origin"),
             (&post, "127.0.0.1:20180", &[origin("http://127.0.0.1:8080")], "origin"),
@@ -168,7 +171,7 @@ mod tests {
             (&post, "127.0.0.1:20180", &[LANGUAGE, site("cross-site")], "origin"),
             (&Method::DELETE, "127.0.0.1:2379", &[site("same-site")], "origin"),
             (&Method::OPTIONS, "127.0.0.1:2379", &[origin("http://evil.example")], "origin"),
-            // Names that were made to stand for this machine's address.
+            // Names that DNS rebinding has pointed at this machine are refused.
             (&get, "evil.example:20180", &[LANGUAGE], "name"),
             (&get, "evil.example:20180", &[site("same-origin")], "name"),
             (&post, "evil.example:20180", &[origin("http://evil.example:20180"), site("same-origin")], "name"),

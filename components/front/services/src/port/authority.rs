@@ -1,9 +1,9 @@
-//! Lets clients in whose `:authority` is no host and port (E14).
+//! Accepts HTTP/2 clients whose `:authority` header is not a valid host and port (E14).
 //!
 //! gRPC's C++ core sends `a:1,b:1`, and etcd's Go client 3.5.0 sends `#initially=[…]`. The crate `h2` refuses both. So
-//! this filter overwrites such a value with underscores. The frame keeps its length, and the value gets no longer. So
-//! the server's table of headers still has each entry that the client's table has. The filter ends at a connection's
-//! first good value.
+//! this filter reads the connection's bytes before `h2` does, and overwrites such a value with underscores. The frame
+//! keeps its length, and the decoded value gets no longer. So the server's HPACK table still has each entry that the
+//! client's table has. After a connection's first valid value, the filter passes all bytes unread.
 
 use std::io;
 use std::pin::Pin;
@@ -15,13 +15,14 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
 pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 pub(super) const HEAD_BYTES: usize = 9;
-/// The server refuses larger frames.
+/// The server refuses larger frames, so the filter need not read them.
 const MAX_FRAME_BYTES: usize = 16 << 10;
 const HEADERS: u8 = 1;
 const PADDED: u8 = 0x08;
 const PRIORITY: u8 = 0x20;
 const HUFFMAN: u8 = 0x80;
-/// The letters whose codes have 5 to 13 bits, in the order of the codes (RFC 7541, appendix B).
+/// The characters whose Huffman codes have 5 to 13 bits: one row for each length, in the order of the codes (RFC 7541,
+/// appendix B).
 const LETTERS: [&[u8]; 9] = [
     b"012aceiost",
     b" %-./3456789=A_bdfghlmnpru",
@@ -33,13 +34,13 @@ const LETTERS: [&[u8]; 9] = [
     b"#>",
     b"\0$@[]~",
 ];
-/// More bytes than any connection has.
+/// A count of bytes that no connection reaches. It means that all further bytes pass unread.
 const ALL: u64 = u64::MAX;
 
 pub(super) struct AnyAuthority<C> {
     connection: C,
     buffer: BytesMut,
-    /// So many of the next bytes pass as they are.
+    /// The number of following bytes that pass without a further check.
     checked: u64,
     has_begun: bool,
 }
@@ -49,7 +50,8 @@ impl<C> AnyAuthority<C> {
         Self { connection, buffer: BytesMut::new(), checked: 0, has_begun: false }
     }
 
-    /// Mends the first frame of the buffer, and gives the bytes that may pass. `None` if the frame must grow first.
+    /// Repairs the first frame of the buffer, and returns how many bytes may pass. Returns `None` if more of the frame
+    /// must arrive first.
     fn check(&mut self) -> Option<u64> {
         if !self.has_begun {
             self.has_begun = self.buffer.starts_with(PREFACE);
@@ -82,14 +84,15 @@ impl<C: AsyncRead + Unpin> AnyAuthority<C> {
     }
 }
 
-/// Headers in the form of HPACK.
+/// A block of headers in HPACK encoding, with a position for reading.
 struct Block<'a> {
     bytes: &'a mut [u8],
     at: usize,
 }
 
 impl Block<'_> {
-    /// Whether the authority was good. `None` if the block spells none out.
+    /// Overwrites an invalid `:authority`, and returns whether the value was valid. Returns `None` if the block has no
+    /// such literal value that can be decoded.
     fn mend(mut self) -> Option<bool> {
         loop {
             let (bits, has_value) = match self.bytes.get(self.at)? {
@@ -140,7 +143,7 @@ impl Block<'_> {
         None
     }
 
-    /// A name or a value, and its length in the block.
+    /// Reads a header's name or value. Returns the decoded text, and its encoded length.
     fn text(&mut self) -> Option<(Vec<u8>, usize)> {
         let is_coded = self.bytes.get(self.at)? & HUFFMAN != 0;
         let length = self.number(7)?;
@@ -150,7 +153,8 @@ impl Block<'_> {
     }
 }
 
-/// The code is canonical: the codes of one length are consecutive numbers. `None` at a rare letter.
+/// Decodes HPACK's Huffman code, in which the codes of one length are consecutive numbers. Returns `None` at a
+/// character that `LETTERS` lacks.
 fn decode(bytes: &[u8]) -> Option<Vec<u8>> {
     let mut text = Vec::new();
     let (mut place, mut bits) = (0, 0_usize);
@@ -217,7 +221,8 @@ mod tests {
         all
     }
 
-    /// Two calls, whose data look like their headers.
+    /// Returns the bytes of two calls with this block of headers. Their DATA frames look like headers, and must not
+    /// change.
     fn calls(block: &[u8]) -> Vec<u8> {
         let frame = |kind, body: &[u8]| [&[0, 0, body.len() as u8, kind, 4, 0, 0, 0, 1], body].concat();
         [PREFACE, &[frame(HEADERS, block), frame(0, b"\x41\x01#")].concat().repeat(2)].concat()
@@ -233,7 +238,7 @@ mod tests {
                 b"\x3f\xe1\x1f\x04\x01/\x40\x0a:authority\x07a:1,b:1",
                 b"\x3f\xe1\x1f\x04\x01/\x40\x0a:authority\x07_______",
             ),
-            // "#0000"
+            // This is "#0000" in Huffman code.
             (b"\x41\x84\xff\xa0\0\0\x83", b"\x41\x04____\x83"),
         ];
         for piece in 1..80 {

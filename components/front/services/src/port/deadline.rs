@@ -8,15 +8,15 @@ use futures::future::BoxFuture;
 use tokio::time::timeout;
 use tonic::Status;
 
-/// The protocol allows so many digits.
+/// gRPC allows at most this many digits in a timeout.
 const MAX_DIGITS: usize = 8;
 
-/// How long the client waits. A value without sense counts as no limit.
+/// Returns how long the client waits. A malformed value counts as no limit.
 pub(super) fn of(request: &HeaderMap) -> Option<Duration> {
     parse(request.get("grpc-timeout")?.as_bytes())
 }
 
-/// `250m` is a quarter of a second.
+/// Parses a timeout of gRPC. For example, `250m` is 250 milliseconds.
 fn parse(value: &[u8]) -> Option<Duration> {
     let (unit, digits) = value.split_last().filter(|(_, digits)| digits.len() <= MAX_DIGITS)?;
     let count: u32 = str::from_utf8(digits).ok()?.parse().ok()?;
@@ -32,7 +32,8 @@ fn parse(value: &[u8]) -> Option<Duration> {
     Some(unit * count)
 }
 
-/// The limit holds until the answer begins. A client ends a stream of answers by itself.
+/// Cancels a call whose response has not begun within the limit. A stream of answers that has begun is not limited
+/// here, because its client ends it.
 pub(super) async fn within(limit: Option<Duration>, answer: BoxFuture<'static, Response>) -> Response {
     match limit {
         Some(limit) => {

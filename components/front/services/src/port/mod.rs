@@ -1,4 +1,12 @@
-//! Serves a port. All ports of gRPC share this one copy of the code for HTTP/1 and HTTP/2.
+//! Serves the connections of a port with HTTP/1 and HTTP/2. All gRPC ports share this one copy of the code.
+//!
+//! This module takes the place of tonic's server, for three reasons. Some clients send an `:authority` header that the
+//! HTTP/2 library refuses. A Tokio task for each call costs more than a short call's work. And each connection must
+//! count against its user's limit.
+//!
+//! For example, an etcd client sends 20 Gets on one connection. The connection's task reads them, begins them without
+//! the router (the *shortcut*), and writes the answers together. Any other call goes to the router, in a task of its
+//! own.
 //!
 //! Invariants:
 //! - A call ends when its client resets it, when its connection ends, or at its `grpc-timeout`.
@@ -67,24 +75,25 @@ use self::authority::AnyAuthority;
 pub(crate) use self::http2::ReceivedBytes;
 pub(crate) use self::tasks::own_task;
 
-/// Answers short calls without the router, and gives all other requests back.
+/// A function that answers short calls without the router. It returns any other request as its error.
 pub type Shortcut = Arc<dyn Fn(Request) -> Result<BoxFuture<'static, Response>, Box<Request>> + Send + Sync>;
 
-/// Gives the reason why a new connection is turned away, or a future that completes when the connection must end.
+/// A function that admits a new connection. It returns a future that completes when the connection must be closed, or
+/// the reason why the connection is refused.
 pub type Admission = Arc<dyn Fn(&net::Caller) -> Result<BoxFuture<'static, ()>, String> + Send + Sync>;
 
-/// What differs between ports.
+/// The settings that differ between ports.
 #[derive(Clone)]
 pub struct Settings {
-    /// The window of a connection. A stream gets half of it.
+    /// The HTTP/2 flow-control window of a connection. A stream gets half of it.
     pub window_bytes: u32,
-    /// A connection on which nothing comes gets a ping so often.
+    /// A connection on which nothing arrives gets a ping at this interval.
     pub ping_interval: Duration,
-    /// It ends if the ping has no answer within this time.
+    /// The connection is closed if a ping has no answer within this time.
     pub ping_timeout: Duration,
-    /// The way of the port's short calls.
+    /// Serves the port's short calls in the task of their connection.
     pub shortcut: Option<Shortcut>,
-    /// Without it, each connection is served.
+    /// Decides which connections are served. With `None`, all are.
     pub admission: Option<Admission>,
 }
 
@@ -109,7 +118,7 @@ pub fn serve(
 ) -> BoxFuture<'static, io::Result<()>> {
     let router = routes.prepare().into_axum_router();
     Box::pin(async move {
-        // Each connection holds a receiver until it ends.
+        // Each connection holds a receiver until it ends, so `closed` below waits for all connections.
         let (stop, _) = watch::channel(());
         while let Some(connection) = connections.try_next().await? {
             let caller = connection.connect_info();
@@ -122,7 +131,8 @@ pub fn serve(
             };
             let task = tokio::spawn(converse(connection, caller, settings.clone(), router.clone(), stop.subscribe()));
             if let Some(place) = place {
-                // In a task of its own, so that no request pays for it.
+                // Wait for the end of the admission in another task, so that the connection's task does not poll it for
+                // each request.
                 tokio::spawn(async move {
                     if let Either::Right(((), task)) = select(task, place).await {
                         task.abort();

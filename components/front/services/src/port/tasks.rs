@@ -1,7 +1,8 @@
 //! Runs the calls of one connection in the task of that connection (E20).
 //!
-//! A task for each call costs a short call more than its work: another thread wakes up, and both threads compete for
-//! the lock of the connection. Here one thread reads a batch of requests, serves them, and writes all answers at once.
+//! A Tokio task for each call costs a short call more than its work: another thread wakes up, and both threads compete
+//! for the lock of the connection. Here one thread reads a batch of requests, serves them, and writes all answers at
+//! once.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -15,16 +16,17 @@ use futures::stream::{FuturesUnordered, StreamExt};
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 
-/// So many calls of one batch begin in the connection's task. One task has one core, so a longer batch is a backlog,
-/// and its other calls get tasks of their own.
+/// At most this many calls of one batch begin in the connection's task. A task can use only one core, and a longer
+/// batch shows that the task is behind. So the further calls get tasks of their own.
 pub(super) const MAX_BATCH: usize = 64;
-/// After so many passes in a row the task lets other tasks run.
+/// After this many polls in a row, the connection's task yields to other tasks.
 const MAX_PASSES: usize = 4;
 
 type Call = BoxFuture<'static, ()>;
 
 thread_local! {
-    /// Whether the call that this thread polls asks for its own task. `None` outside of a connection's calls.
+    /// Whether the call that this thread is polling has asked for a task of its own. It is `None` unless the thread
+    /// polls a call inside a connection's task.
     static WANTS_TASK: Cell<Option<bool>> = const { Cell::new(None) };
 }
 
@@ -49,7 +51,8 @@ impl Calls {
         self.0.lock().push(call.boxed());
     }
 
-    /// Runs a connection to its end, and the calls that it reads. The calls in this task end with it.
+    /// Runs a connection to its end, together with the calls that it reads. The calls that are still in this task are
+    /// cancelled then.
     pub(super) async fn run_beside(&self, connection: impl Future<Output = ()>) {
         let mut connection = pin!(connection);
         let mut running = FuturesUnordered::new();
@@ -86,15 +89,16 @@ fn until_it_leaves(call: Call) -> impl Future<Output = ()> {
     })
 }
 
-/// Polls again at once if `poll` was woken while it ran, as a connection is by each answer. Tokio would queue the task,
-/// and wake another thread for it.
+/// Drives `poll` to its end, and polls again at once if it was woken while it ran. Each answer wakes its connection in
+/// that way. Tokio would put the task back into a queue, and wake another thread for it.
 async fn without_own_wakes(mut poll: impl FnMut(&mut Context<'_>) -> Poll<()>) {
     let wakes = Arc::new(Wakes::default());
     let waker = Waker::from(Arc::clone(&wakes));
     poll_fn(|task| {
         wakes.task.register(task.waker());
         for _ in 0..MAX_PASSES {
-            // A swap, so that this pass sees all that was written before a wake that it replaces.
+            // A swap, and not a store: if it overwrites `WOKEN`, this pass must see all that was written before that
+            // wake-up.
             wakes.state.swap(Wakes::POLLING, Ordering::AcqRel);
             let polled = poll(&mut Context::from_waker(&waker));
             let rest =
@@ -109,7 +113,7 @@ async fn without_own_wakes(mut poll: impl FnMut(&mut Context<'_>) -> Poll<()>) {
     .await;
 }
 
-/// Passes a wake on to the task only while that is idle.
+/// A waker that wakes the task only while the task is idle. During a poll it just records the wake-up.
 #[derive(Default)]
 struct Wakes {
     state: AtomicU8,

@@ -1,4 +1,4 @@
-//! A port, with a client that writes the frames of HTTP/2 by hand.
+//! Tests of a port, with a client that writes the HTTP/2 frames itself.
 
 #![allow(clippy::unwrap_used)]
 
@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use super::tasks::MAX_BATCH;
 use super::*;
 
-/// Kinds of frames.
+/// The types of HTTP/2 frames.
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
 const RST_STREAM: u8 = 3;
@@ -32,7 +32,7 @@ const ACK: u8 = 1;
 const CANCEL: u32 = 8;
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Paths that the shortcut takes, and one of the router.
+/// The shortcut takes the first two paths, and the router takes the third. `LONG` asks for a task of its own.
 const SHORT: &str = "/short";
 const LONG: &str = "/long";
 const ROUTED: &str = "/routed";
@@ -80,7 +80,7 @@ struct Scene {
 }
 
 impl Scene {
-    /// The port begins after the client has written `said`, so it finds all of it at once, as after a stall.
+    /// Starts the port after the client has written `said`. So the server finds all of it at once, as after a stall.
     async fn new(said: &[u8]) -> Self {
         Self::with(Settings::default(), said).await
     }
@@ -159,7 +159,7 @@ async fn a_connection_survives_many_cancelled_calls_and_the_patient_call_is_answ
     let cancelled = (1..patient).step_by(2).flat_map(|stream| [call(stream, ROUTED, &[]), reset(stream)]);
     let said: Vec<u8> = cancelled.chain([call(patient, ROUTED, &[])]).flatten().collect();
     let mut scene = Scene::new(&said).await;
-    // So each call answers at once.
+    // Without a receiver, each call's `finish` is dropped, so the call answers at once.
     scene.begun = mpsc::unbounded_channel().1;
     scene.expect(HEADERS, patient).await;
 }
@@ -173,7 +173,7 @@ async fn only_short_calls_share_the_task_of_their_connection() {
     }
     assert_eq!(calls[0].task, calls[1].task);
     assert_eq!(calls.iter().map(|call| call.task).collect::<BTreeSet<_>>().len(), 5);
-    // The last call ends first: none waits for another.
+    // Finish the calls in reverse order, to show that none waits for an earlier one.
     while let Some(call) = calls.pop() {
         drop(call);
         scene.expect(HEADERS, 2 * calls.len() as u32 + 1).await;

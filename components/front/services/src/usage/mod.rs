@@ -1,4 +1,12 @@
-//! What takes a store's space. A walk reads the state engine directly, and so wakes no region.
+//! Measures what takes a store's disk space, for `ctl du` and for quotas.
+//!
+//! Region sizes do not tell which application fills a disk, because regions do not follow prefixes. For example,
+//! `ctl du` asks each store for the space below `shop/`. The store seeks from one sub-prefix to the next, and asks the
+//! engine for the size of each. Such a pass over the keys is a *walk*. A walk reads the state engine directly, and so
+//! wakes no hibernating region.
+//!
+//! `walk` has the loops, `walker` keeps them from taking the time of requests, and `quotas` measures the prefixes that
+//! have a quota.
 
 pub mod quotas;
 mod walk;
@@ -33,7 +41,8 @@ pub fn measure(
     pace: &mut Pace,
 ) -> Result<Usage, WalkError> {
     let state = &*store.engines().state;
-    // Before the walk, so that all stores see their leaders at about the same moment.
+    // List the led regions before the walk. All stores then do it at about the same moment, so that few regions are
+    // counted twice or not at all.
     let mut led = if is_exact { store.regions() } else { Vec::new() };
     led.retain(|view| view.role == Role::Leader && !view.descriptor.is_system());
     let mut walk = Walk::new(store.kind(), prefix, pace);
@@ -46,7 +55,8 @@ pub fn measure(
             continue;
         }
         let snapshot = state.snapshot();
-        // After the snapshot: the keys of a replica that has left may be deleted already.
+        // Check after the snapshot that the region is still here. The keys of a removed replica may be deleted already,
+        // and its range must then not be reported as counted.
         if store.region(view.descriptor.id).is_some_and(|now| now.descriptor.range.encloses(&part)) {
             counted.push([&part.start, &part.end].map(|border| HexBytes(walk.borders.plain(border.clone()))));
         }

@@ -1,4 +1,6 @@
-//! A store's part in the measurement of quotas (J21).
+//! A store's part in quotas of disk space (J21). The store measures the part of each prefix whose regions it leads, and
+//! the coordinator's leader adds the parts up. The store also compacts prefixes that are *full*, which means that they
+//! have used up their quota.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -10,9 +12,10 @@ use region::Role;
 use store::StoreHandle;
 use types::{ClusterKind, KeyRange};
 
-/// A larger prefix waits for the engine's own compactions.
+/// A full prefix with more bytes than this is not compacted here. It waits for the engine's own compactions.
 const MAX_COMPACTED_BYTES: u64 = 1 << 30;
-/// The pause after a compaction is so many times as long as the compaction, and at least so long.
+/// The pause after a compaction is `PAUSE_FACTOR` times its duration, and at least `MIN_PAUSE`. `MAX_PAUSE` limits the
+/// separate backoff of each prefix.
 const PAUSE_FACTOR: u32 = 20;
 const MIN_PAUSE: Duration = Duration::from_secs(10);
 const MAX_PAUSE: Duration = Duration::from_secs(600);
@@ -21,28 +24,29 @@ fn stored(kind: ClusterKind, prefix: &[u8]) -> KeyRange {
     Borders::of(kind).stored_range(KeyRange::prefix(prefix))
 }
 
-/// The covers of ranges that adjoin add up to the cover of the whole.
+/// Returns a checksum of a range: the hash of its end minus the hash of its start. So the checksums of adjoining ranges
+/// add up to the checksum of their union.
 fn cover(range: &KeyRange) -> u32 {
-    // The empty start and the open end are not the same border.
+    // The empty start and the open end are both empty keys, but must have different hashes.
     let end = range.end_bound().map_or(1, crc32fast::hash);
     end.wrapping_sub(crc32fast::hash(&range.start))
 }
 
-/// Whether the answers of all stores have counted each key of a prefix once. An election, a split or a silent store
-/// leaves a gap or an overlap.
+/// Returns whether the answers of all stores have counted each key of a prefix exactly once. An election, a split or a
+/// store that does not answer leaves a gap or an overlap.
 pub fn is_covered(kind: ClusterKind, prefix: &[u8], sizes: impl Iterator<Item = Size>) -> bool {
     sizes.fold(0_u32, |sum, size| sum.wrapping_add(size.cover)) == cover(&stored(kind, prefix))
 }
 
-/// The parts of each prefix whose regions the store leads. Blocks.
+/// Returns, for each prefix, the estimated size of the part whose regions this store leads. Blocks.
 ///
 /// # Errors
-/// The engine's.
+/// When the engine fails.
 pub fn led_sizes(store: &StoreHandle, prefixes: &[Bytes]) -> engine::Result<Vec<Size>> {
     let led = store.regions().into_iter().filter(|view| view.role == Role::Leader && !view.descriptor.is_system());
     let mut ranges = Vec::from_iter(led.map(|view| view.descriptor.range.clone()));
     ranges.sort_by(|one, other| one.start.cmp(&other.start));
-    // One question to the engine for all regions that adjoin.
+    // Join adjoining regions, so that the engine is asked once for all of them.
     ranges.dedup_by(|next, last| {
         let adjoins = last.end_bound() == Some(&next.start[..]);
         last.end = if adjoins { next.end.clone() } else { last.end.clone() };
@@ -72,15 +76,16 @@ pub struct Reclaimer {
 /// The last compaction of a prefix.
 #[derive(Clone, Copy)]
 struct Compacted {
-    /// The count of deletes before it. It includes those of other keys in the same regions.
+    /// The count of deletes before the compaction. It includes the deletes of other keys in the same regions.
     deletes: u64,
-    /// So the pause doubles each time that a compaction frees nothing.
+    /// The least time until the next compaction of the prefix. It doubles after each compaction that frees nothing,
+    /// because the deletes may all be those of other keys.
     pause: Duration,
     due: Instant,
 }
 
 impl Reclaimer {
-    /// Compacts at most one of the prefixes. Blocks.
+    /// Compacts at most one of the full prefixes, if it has had deletes since its last compaction. Blocks.
     ///
     /// # Errors
     /// Why that compaction has failed.

@@ -1,4 +1,7 @@
-//! The loops over keys: an estimate that seeks from prefix to prefix, and exact counts.
+//! The loops over the state engine's keys for `ctl du`: an estimate that seeks from prefix to prefix, and exact counts.
+//!
+//! A walk groups the keys below a parent prefix by their next level, as `du` groups files by folder. A *plain* key is a
+//! key as the client knows it. A *stored* key is its form in the engine, which is encoded in a transactional cluster.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -15,23 +18,25 @@ use types::{ClusterKind, ColumnFamily, KeyRange, successor};
 
 use super::walker::{Pace, WalkError};
 
-/// Most prefixes in the answer of a store. These are the largest ones.
+/// A store's answer has at most this many prefixes. The largest ones are kept.
 const MAX_PREFIXES: usize = 1000;
-/// Most seeks of an estimate in one column family.
+/// An estimate makes at most this many seeks in one column family.
 const MAX_SEEKS: usize = 100_000;
-/// After so many keys without a prefix, an estimate skips the keys that begin like them.
+/// After this many keys in a row that belong to no sub-prefix, an estimate skips the keys that begin like them.
 const MAX_RUN: usize = 256;
-/// Skipped keys share at least so many bytes of their level with a seen key. So hex keys fit into [`MAX_SEEKS`].
+/// A skipped key shares at least this many bytes after the parent prefix with a key that was seen. With four, keys of
+/// hex digits need at most 65,536 skips, which fit into [`MAX_SEEKS`].
 const MIN_SHARED: usize = 4;
-/// Most deleted entries that one seek of an estimate passes.
+/// One seek of an estimate passes at most this many deleted entries.
 const MAX_DEAD: u64 = 10_000_000;
 
-/// A range for a long scan.
+/// Returns the options for a long scan of a range, which bypasses the block cache.
 fn scan(range: &KeyRange, family: ColumnFamily) -> IterRange {
     IterRange { skip_cache: true, ..IterRange::new(range.for_users(family)) }
 }
 
-/// The lowest key of all families that is not below `from`. Each iterator stands on a key, or is removed.
+/// Returns the lowest key of all column families that is not below `from`. Each iterator stands on a key. One that
+/// reaches its end is removed from the list.
 fn lowest(families: &mut Vec<Box<dyn StateIterator + '_>>, from: &[u8]) -> engine::Result<Option<Bytes>> {
     for at in (0..families.len()).rev() {
         if families[at].key() < from && !families[at].seek(from)? {
@@ -41,7 +46,7 @@ fn lowest(families: &mut Vec<Box<dyn StateIterator + '_>>, from: &[u8]) -> engin
     Ok(families.iter().map(|keys| keys.key()).min().map(copied))
 }
 
-/// Sums the keys below one prefix up.
+/// One pass over the keys below a parent prefix, with the sums for each sub-prefix.
 pub(super) struct Walk<'a> {
     pub(super) borders: Borders,
     has_versions: bool,
@@ -64,7 +69,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Adds to the prefix of a plain key.
+    /// Adds an amount to the sum of the sub-prefix that a plain key belongs to.
     fn add(&mut self, key: &[u8], amount: Amount) {
         let Some(prefix) = prefix_below(self.parent.len(), key) else {
             self.usage.other += amount;
@@ -74,7 +79,7 @@ impl<'a> Walk<'a> {
             *known += amount;
             return;
         }
-        // Before the insert: the new row is not complete yet.
+        // Trim before the insert. The new row has only its first amount, and would be dropped as a small one.
         if self.prefixes.len() >= 2 * MAX_PREFIXES {
             self.keep_largest();
         }
@@ -91,7 +96,7 @@ impl<'a> Walk<'a> {
         self.prefixes.extend(rows);
     }
 
-    /// Asks the engine for the size of each prefix, and of each range between two.
+    /// Asks the engine for the size of each sub-prefix, and of each range between two of them.
     pub(super) fn estimate(&mut self, state: &dyn StateEngine) -> Result<(), WalkError> {
         let mut rest = self.borders.stored_range(KeyRange::prefix(self.parent));
         match self.seek_prefixes(state, &mut rest) {
@@ -105,7 +110,8 @@ impl<'a> Walk<'a> {
         Ok(())
     }
 
-    /// Returns false at a bound. `rest` is then the range without an estimate.
+    /// Seeks from one sub-prefix to the next, and adds their sizes. Returns false if it stops early, as at `MAX_SEEKS`.
+    /// `rest` is then the range that has no estimate yet.
     fn seek_prefixes(&mut self, state: &dyn StateEngine, rest: &mut KeyRange) -> Result<bool, WalkError> {
         let mut families = Vec::new();
         for family in ColumnFamily::ALL {
@@ -116,7 +122,7 @@ impl<'a> Walk<'a> {
             }
         }
         let mut from = rest.start.clone();
-        // The keys without a prefix since the start of `rest`: their number, and the first one.
+        // `run` counts the keys without a sub-prefix since the start of `rest`, and `first` is the first of them.
         let mut run: usize = 0;
         let mut first = Bytes::new();
         for _ in 0..MAX_SEEKS {
@@ -159,14 +165,15 @@ impl<'a> Walk<'a> {
         Ok(false)
     }
 
-    /// Adds a range between two prefixes, in which so many keys were seen.
+    /// Adds the size of a range between two sub-prefixes, in which `keys` keys were seen. Without a key, the size
+    /// counts as deleted data.
     fn add_between(&mut self, state: &dyn StateEngine, range: &KeyRange, keys: usize) -> engine::Result<()> {
         let sum = if keys == 0 { &mut self.usage.deleted_bytes } else { &mut self.usage.other.bytes };
         *sum += state.approximate_bytes(range)?;
         Ok(())
     }
 
-    /// Reads all keys and values of a stored range. `now_ms` is given where raw keys can expire.
+    /// Counts all keys and values of a stored range exactly. `now_ms` is given if raw keys can have a TTL.
     pub(super) fn count(
         &mut self,
         data: &dyn StateRead,
@@ -254,7 +261,7 @@ mod tests {
 
     use super::*;
 
-    /// Each byte must be in exactly one part.
+    /// Estimates these keys, and checks that each byte is counted exactly once.
     fn estimate(keys: impl Iterator<Item = String>) -> Usage {
         let disk = MemDisk::default();
         let state = disk.open_state().unwrap();

@@ -1,4 +1,5 @@
-//! Runs walks over keys: one at a time, off the threads of requests, and only while the caller waits.
+//! Runs *walks*, which are the passes over a store's keys for `ctl du`. Walks run one at a time, outside of the threads
+//! of requests, and only while the caller waits.
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
@@ -8,10 +9,10 @@ use tokio::sync::Mutex;
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::timeout;
 
-/// How long a walk waits for the walk before it.
+/// A walk waits at most this time for the walk before it.
 const TURN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A walk works for so long, and then rests as long as it has worked.
+/// A walk works for at least this time, and then rests as long as it has worked.
 const SLICE: Duration = Duration::from_millis(10);
 
 /// Why a walk has no result.
@@ -86,7 +87,7 @@ mod tests {
 
     use super::*;
 
-    /// The runtime has one thread, which an endless walk would block.
+    /// The test's runtime has one thread, so the test would hang if the endless walk ran on it.
     #[tokio::test]
     async fn a_walk_keeps_others_out_until_its_caller_leaves() {
         let walker = Walker::default();
