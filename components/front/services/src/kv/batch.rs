@@ -1,11 +1,12 @@
-//! The `BatchCommands` stream: many requests at a time, answered in the order in which they are done.
+//! TiKV's `BatchCommands` stream: it carries many requests at a time, and answers them in the order in which they
+//! finish.
 //!
-//! A stream is one task, that of its connection: it reads requests, hands them to the store, and sends what is
-//! answered. The store's threads put answers into the stream's [`Inbox`] and wake it; everything that is there by then
-//! leaves in one message.
+//! A stream runs in one task. It reads requests, hands them to the store, and sends the answers. The store's threads
+//! put answers into the stream's [`Inbox`] and wake the task. All answers that are there by then leave in one message.
+//! A large answer comes with a *reservation*, which counts its memory until it is sent.
 //!
-//! Requests that are not answered keep no other from being begun: some may wait for a region without a quorum, and
-//! their client has forgotten them. Only a client that does not read its answers is not read, either.
+//! Unanswered requests never keep new ones from beginning: some may wait for a region without a quorum, and their
+//! client has given up on them. The stream stops reading only if its client does not read its answers.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -39,20 +40,20 @@ use super::txn::messages;
 use super::unserved;
 use crate::access::{Access, denied};
 
-/// Most answers in one message.
+/// One message has at most this many answers.
 const MAX_ANSWERS_PER_MESSAGE: usize = 256;
 
-/// Bytes from which on a message takes no further answer.
+/// A message takes no further answer once it has this many bytes.
 const FULL_MESSAGE_BYTES: usize = 1 << 20;
 
-/// Longest delay that an empty request may ask for.
+/// The longest delay that an `Empty` request may ask for.
 const MAX_DELAY: Duration = Duration::from_secs(60);
 
-/// Most requests that are begun before the stream collects answers.
+/// The stream begins at most this many requests before it collects answers.
 const MAX_BEGUN_AT_ONCE: usize = 1024;
 
-/// The answer to a request, and its reservation if it is large. `None` ends a request whose client must hear nothing
-/// (T13).
+/// A request's id, its answer, and the reservation of a large answer. The outer `None` ends a request without any
+/// answer, as a prewrite or a commit with an unknown outcome requires (T13).
 type Answer = Option<(u64, Option<Reply>, Option<Arc<Reservation>>)>;
 
 /// Answers that the store's threads have given, until the stream takes them.
@@ -69,7 +70,7 @@ impl Inbox {
             answers.push_back(answer);
             answers.len() == 1
         };
-        // The first one woke the stream already, which has not come yet to take them all.
+        // Only the first answer wakes the stream. The stream will take the later ones together with it.
         let waker = if first { self.waker.take() } else { None };
         if let Some(waker) = waker {
             runtime::wakes::wake(&waker);
@@ -77,23 +78,23 @@ impl Inbox {
     }
 }
 
-/// One stream, as the sequence of its answers; its requests come from `inbound`.
+/// One `BatchCommands` call, as the stream of its answers. Its requests come from `inbound`.
 pub(super) struct BatchStream<S> {
     evaluator: Arc<Evaluator>,
     health: HealthFeedbacks,
     access: Access,
     inbound: S,
     inbound_ended: bool,
-    /// What is left of the newest message.
+    /// The ids and requests of the newest message that have not begun yet.
     waiting: std::iter::Zip<std::vec::IntoIter<u64>, std::vec::IntoIter<Request>>,
-    /// Requests that were begun and whose answers were not sent.
+    /// The number of requests that have begun, and whose answers are not sent yet.
     in_flight: usize,
     inbox: Arc<Inbox>,
-    /// Answers taken out of the inbox.
+    /// The answers that were taken out of the inbox, and are not sent yet.
     answers: VecDeque<Answer>,
-    /// The reservations of the answers that leave.
+    /// The reservations of the answers that are being sent. The response's body takes them from here.
     reservations: Reservations,
-    /// Delayed answers. They end with the stream.
+    /// The answers to `Empty` requests that wait for their delay. They are dropped with the stream.
     delayed: FuturesUnordered<BoxFuture<'static, (u64, Option<Reply>)>>,
     ended: bool,
 }
@@ -117,7 +118,7 @@ impl<S> BatchStream<S> {
         }
     }
 
-    /// Gets the reservations of the stream's answers.
+    /// Returns the list into which the stream puts the reservations of its answers.
     pub(super) fn reservations(&self) -> Reservations {
         self.reservations.clone()
     }
@@ -125,13 +126,14 @@ impl<S> BatchStream<S> {
     /// Begins one request.
     ///
     /// # Errors
-    /// When it is for another cluster; or it has no keys, and its caller no user.
+    /// When the request is for another cluster, or when it is a command without keys and the caller has no user. The
+    /// error ends the stream.
     fn begin(&mut self, id: u64, command: Option<Command>) -> Result<(), Status> {
         self.in_flight += 1;
         self.access.refresh();
         let Some(command) = command else {
-            // A command that this build does not know. client-go takes the empty answer for an error, and panics at one
-            // of another kind.
+            // This build does not know the command, and answers with an empty response. client-go takes that for an
+            // error, but panics at a response of another type.
             return self.unserved(id, None);
         };
         macro_rules! evaluate {
@@ -173,8 +175,8 @@ impl<S> BatchStream<S> {
                 let is_from_store = !request.is_from_client;
                 let begun = self.evaluator.serve_layer(request, None, &self.access, is_from_store, deliver);
                 if begun.is_err() {
-                    // The end of the stream would leave the outcome unknown. The caller asks again alone, and then gets
-                    // the cause.
+                    // The call is for another cluster. Ending the stream would leave the caller unsure of the outcome.
+                    // After an empty response, the caller repeats the request as a unary call, and then gets the cause.
                     self.answer(id, None);
                 }
                 Ok(())
@@ -209,7 +211,8 @@ impl<S> BatchStream<S> {
         Ok(self.evaluator.evaluate(request, None, &self.access, wrap, deliver)?)
     }
 
-    /// For the commands that no evaluator judges. Some of their answers have no place for a refusal.
+    /// Checks that the caller has a user, for the commands that the `Evaluator` does not authorize. A refusal ends the
+    /// stream, because some of their answers have no field for it.
     fn check_user(&self) -> Result<(), Status> {
         self.access.judge(Need::User).map_err(denied)
     }
@@ -223,12 +226,12 @@ impl<S> BatchStream<S> {
         self.inbox.put(Some((id, reply, None)));
     }
 
-    /// How many answers are ready.
+    /// Returns how many answers are ready to be sent.
     fn unsent(&self) -> usize {
         self.answers.len() + self.inbox.answers.lock().len()
     }
 
-    /// Puts a message together from what is done. Empty when nothing is.
+    /// Builds a message from the answers that are ready. The message is empty if there are none.
     fn collect(&mut self, cx: &mut Context<'_>) -> BatchCommandsResponse {
         let mut message = BatchCommandsResponse::default();
         let ready = self.unsent().min(MAX_ANSWERS_PER_MESSAGE);
@@ -252,7 +255,7 @@ impl<S> BatchStream<S> {
         message
     }
 
-    /// The next answer that is there.
+    /// Returns the next answer that is ready.
     fn next_answer(&mut self, cx: &mut Context<'_>) -> Option<Answer> {
         if !self.delayed.is_empty()
             && let Poll::Ready(Some((id, reply))) = self.delayed.poll_next_unpin(cx)
@@ -277,7 +280,7 @@ where
         let mut begun = 0;
         while self.unsent() < self.evaluator.config.max_unsent_answers.max(1) {
             if begun == MAX_BEGUN_AT_ONCE {
-                // Nothing else would bring the stream back to the remaining requests.
+                // Wake this task again. No other event would make it begin the remaining requests.
                 cx.waker().wake_by_ref();
                 break;
             }
@@ -326,7 +329,7 @@ where
         if this.ended {
             return Poll::Ready(None);
         }
-        // Before `collect`: an answer that comes after it must wake the stream.
+        // Register before `collect`, because an answer that arrives after `collect` must wake the stream.
         this.inbox.waker.register(cx.waker());
         if let Err(status) = runtime::wakes::together(|| this.begin_requests(cx)) {
             this.ended = true;
@@ -342,7 +345,8 @@ where
             return Poll::Ready(None);
         }
         if this.in_flight < in_flight {
-            // Requests that ended without an answer (T13) may have kept `begin_requests` from reading.
+            // Some requests have ended without an answer (T13). They counted as unsent answers, and may have kept
+            // `begin_requests` from reading. So poll again.
             cx.waker().wake_by_ref();
         }
         Poll::Pending
@@ -355,7 +359,8 @@ impl<S> Drop for BatchStream<S> {
     }
 }
 
-/// Clients measure the stream with requests that ask for nothing but a delay in milliseconds.
+/// Answers an `Empty` request after the delay in milliseconds that it asks for. Clients use such requests to test the
+/// stream.
 async fn delayed(request: BatchCommandsEmptyRequest) -> Reply {
     if request.delay_time > 0 {
         tokio::time::sleep(Duration::from_millis(request.delay_time).min(MAX_DELAY)).await;

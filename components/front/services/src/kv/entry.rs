@@ -1,14 +1,15 @@
-//! Where a read of ranges enters its region.
+//! Checks that a scan begins inside the region that serves it.
 //!
-//! A read ends at the region's far border, and the client continues there. The near border must not cut the read: the
-//! client would take the keys before it for read. A client gets such a region when regions merge between two of its
-//! questions to the coordinator. After the refusal the client looks the region up again.
+//! A scan ends at the region's far border, and the client continues there. But the near border must not cut a scan. For
+//! example, a scan from `a` reaches the region `[c, f)`. If the answer began at `c`, the client would believe that
+//! there are no keys from `a` to `c`. A client can pick such a region when regions merge between two of its requests to
+//! the coordinator (PD). So the scan is refused, and the client looks the region up again.
 
 use bytes::Bytes;
 use store::Query;
 use types::{RegionDescriptor, RequestError};
 
-/// The outermost key at which a read begins. An open bound means the region's own border, and does not count.
+/// The outermost key at which a read of ranges begins. An open bound means the region's own border, and does not count.
 #[derive(Clone, Debug)]
 pub(super) enum EntryKey {
     /// The lowest start of a forward read.
@@ -18,7 +19,7 @@ pub(super) enum EntryKey {
 }
 
 impl EntryKey {
-    /// `None` for a read that names no such key.
+    /// Returns the key at which a raw read begins. Returns `None` for a read of single keys, an export, or open bounds.
     pub(super) fn of(query: &Query) -> Option<Self> {
         let (ranges, reverse) = match query {
             Query::Scan(scan) | Query::EncodedScan(scan) => (&scan.ranges, scan.reverse),
@@ -32,7 +33,7 @@ impl EntryKey {
         if reverse { keys.max().cloned().map(Self::End) } else { keys.min().cloned().map(Self::Start) }
     }
 
-    /// The same for a request of a transaction, as an encoded key.
+    /// Returns the key at which a transactional scan begins, encoded like the borders of regions.
     pub(super) fn of_layer(request: &mvcc::Request) -> Option<Self> {
         let (key, reverse) = match request {
             mvcc::Request::Scan(scan) => (&scan.start_key, scan.reverse),

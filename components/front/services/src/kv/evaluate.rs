@@ -1,4 +1,8 @@
-//! Admits requests, and hands the raw ones to the store, for single calls and for streams alike.
+//! Admits requests, and hands the raw ones to the store. Unary calls and `BatchCommands` streams both use this code.
+//!
+//! A raw request must fit the caller's rights, the cluster's *kind* (raw or transactional), the server's limits and the
+//! quotas. A new cluster is *open*: it has no kind yet, and a client's request may decide the kind (T21). A *ticket*
+//! counts a request against the limit of requests in progress. A *reservation* counts the memory of a large answer.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -29,10 +33,10 @@ use crate::access::{Access, Judge};
 use crate::activity::{Activity, Report, Source};
 use crate::config::KvConfig;
 
-/// A raw request that may start.
+/// A raw request that has passed all checks: its region, its plan, the key at which a scan begins, and its ticket.
 type Prepared<R> = (RequestHeader, Plan<R>, Option<EntryKey>, Ticket);
 
-/// Carries requests out.
+/// Admits and starts the requests of one store. The methods for transactions are in `kv/txn`.
 pub(super) struct Evaluator {
     store: StoreHandle,
     cluster_id: ClusterId,
@@ -43,10 +47,10 @@ pub(super) struct Evaluator {
     pub(super) fairness: Arc<Fairness>,
     pub(super) answers: Arc<Answers>,
     pub(super) kind: KindCheck,
-    /// Has the quotas, which also hold at a port without a guard.
+    /// The authorizer. It is used here for the quotas, which also hold at a port without TLS and authorization.
     pub(super) judge: Judge,
     pub(super) activity: Arc<Activity>,
-    /// `None` in a store that was raw at its start.
+    /// The store's transactions. They are `None` in a store that was raw at its start.
     pub(super) transactions: Option<Transactions>,
 }
 
@@ -78,9 +82,9 @@ impl Evaluator {
         }
     }
 
-    /// Starts a request whose client waits for the time `left`. `deliver` gets the wrapped answer once: at once, or
-    /// later on a thread of the store. The answer to a read comes with its reservation, which must live until the
-    /// answer has left.
+    /// Starts a raw request whose client waits for the time `left`. `deliver` is called once with the answer, which
+    /// `wrap` has converted: immediately, or later on a thread of the store. The answer to a read comes with its
+    /// reservation, which must live until the answer is sent.
     ///
     /// # Errors
     /// When the request is for another cluster; `deliver` is not called then.
@@ -108,7 +112,8 @@ impl Evaluator {
             }
             return Ok(());
         }
-        // Before the check of the kind, which may decide the kind, or answer for the region.
+        // Check a user's rights before the kind. The check of the kind may decide the kind, or answer in place of the
+        // region, and a caller without the right must cause neither.
         if !access.rights().is_root()
             && let Err(error) = self.prepare(request.clone(), request.write_bytes(), access)
         {
@@ -121,7 +126,7 @@ impl Evaluator {
         let go_on = Responder::new(move |checked| match checked {
             Ok(true) => evaluator.start(request, deadline, &access, None, wrap, deliver),
             Ok(false) => {
-                // The drop counts the request, so the metrics have it before the client has the answer.
+                // The drop counts the request, so that the metrics have it before the client has the answer.
                 drop(InFlight::new(&evaluator, C::KIND));
                 deliver(wrap(C::Response::default()), None);
             }
@@ -131,15 +136,15 @@ impl Evaluator {
         Ok(())
     }
 
-    /// Checks the cluster's kind for a raw request, which counts against the store's bounds while it waits for the
-    /// coordinator.
+    /// Checks that a raw request fits the cluster's kind. The request holds a ticket while it waits for the
+    /// coordinator's answer.
     fn check_kind(&self, purpose: Purpose, bytes: usize, responder: Responder<Result<bool, RequestError>>) {
         let ticket = match self.admission.admit(bytes) {
             Ok(ticket) => ticket,
             Err(error) => return responder.respond(Err(error)),
         };
         let checked = Responder::new(move |checked| {
-            // First: the request takes another ticket when it starts.
+            // Free the ticket first, because the request takes another one when it starts.
             drop(ticket);
             responder.respond(checked);
         });
@@ -171,14 +176,15 @@ impl Evaluator {
         let budget = reservation.clone().map(|reservation| reservation as Arc<dyn MemoryBudget>);
         serve(&self.store, Call { header, request, deadline, replica_read, budget }, move |result| {
             drop(turn);
-            // Only the response has the range under which the data were read.
+            // The start of a scan is checked only now, because only the response has the region's range at the time of
+            // the read.
             let result = result.and_then(|response| match (&response, entry) {
                 (Response::Read(read), Some(key)) => key.check(&read.region).map(|()| response),
                 _ => Ok(response),
             });
             let result = result.map(answer);
             if let Some((access, key, rest)) = &subject {
-                // The size decides whether a read is a sample.
+                // The size of the answer raises the chance that a read becomes a load sample.
                 let read_bytes = if is_read { result.as_ref().map_or(0, Message::encoded_len) } else { 0 };
                 let bytes = bytes.max(key.len()) + read_bytes;
                 let kind = C::KIND.value();
@@ -205,19 +211,21 @@ impl Evaluator {
         });
     }
 
-    /// When the client stops waiting, by the store's clock. The client says so in the context, by gRPC (`left`), or not
-    /// at all.
+    /// Returns when the client stops waiting, by the store's clock. The client may name a timeout in the context and in
+    /// gRPC's header (`left`). The shorter one counts.
     pub(super) fn deadline(&self, context: Option<&Context>, left: Option<Duration>) -> Option<types::Instant> {
         client_timeout(context).into_iter().chain(left).min().map(|left| self.store.now() + left)
     }
 
+    /// Checks the cluster id in a request's context.
+    ///
     /// # Errors
-    /// When a request is for another cluster.
+    /// When the request is for another cluster.
     pub(super) fn check_cluster(&self, context: Option<&Context>) -> Result<(), WrongCluster> {
         check_cluster(context, self.cluster_id)
     }
 
-    /// Counts one more request against the bound of the store.
+    /// Counts one more request against the store's limit of requests in progress.
     ///
     /// # Errors
     /// `ServerIsBusy` when the bound is reached.
@@ -225,7 +233,8 @@ impl Evaluator {
         self.admission.admit(0)
     }
 
-    /// The same for a request to a region, with its bytes to write. The refusal may name another leader.
+    /// Counts a request to a region, and the bytes that it writes, against the store's limits. The refusal may send the
+    /// client to another leader.
     pub(super) fn admit_for(&self, region: RegionId, bytes: usize) -> Result<Ticket, RequestError> {
         self.admission.admit(bytes).map_err(|busy| self.send_away(region, busy))
     }
@@ -243,14 +252,15 @@ impl Evaluator {
     ) -> Result<Prepared<C::Response>, RequestError> {
         let is_root = access.rights().is_root();
         if !is_root {
-            // Also for a request without keys, or without a plan.
+            // This also refuses a request that has no keys, or that is too malformed to get a plan.
             let need = if matches!(C::PURPOSE, Purpose::RawRead) { Need::User } else { Need::Writer };
             access.judge(need).map_err(refused)?;
         }
         let header = request_header(request.context(), self.store_id)?;
         let ticket = self.admit_for(header.region_id, write_bytes)?;
         let mut plan = request.plan(&Target { header: &header, store: &self.store })?;
-        // Before a scan is confined: the client has chosen the region by its own key.
+        // Take the start key before the authorization cuts the scan to a confined user's prefix (J11). The client has
+        // chosen the region by its own start key.
         let entry = if let Request::Read(query) = &plan.request { EntryKey::of(query) } else { None };
         if !is_root {
             needs::judge(access, &mut plan.request).map_err(refused)?;
@@ -263,8 +273,9 @@ impl Evaluator {
         Ok((header, plan, entry, ticket))
     }
 
-    /// A store that stops or has failed is not busy, which some clients take for final: others lead its regions soon.
-    /// Nor is a follower, or a leader whose log hangs (P11).
+    /// Replaces "busy", which some clients take as final, by "not leader" where another store can help. That is so if
+    /// this store stops or has failed, because others will lead its regions soon. It is also so if this peer is a
+    /// follower, or a leader whose log writes hang (P11).
     pub(super) fn send_away(&self, region: RegionId, error: RequestError) -> RequestError {
         let takes_requests = matches!(self.store.state(), StoreState::Starting | StoreState::Serving);
         match error {
@@ -273,7 +284,7 @@ impl Evaluator {
         }
     }
 
-    /// The store's health, from 1 for healthy to 100, as `HealthFeedback` tells it.
+    /// Returns the slow score for TiKV's `HealthFeedback`: 1 while the store serves, and otherwise 100.
     pub(super) fn slow_score(&self) -> i32 {
         if self.store.state() == StoreState::Serving { 1 } else { 100 }
     }
@@ -283,7 +294,8 @@ impl Evaluator {
     }
 }
 
-/// A lack of rights as the final error in an answer (J12). A removed store sends the client to another one (J18).
+/// Converts a refusal of the authorizer into an error that clients do not retry (J12). A store that does not know the
+/// policy, such as a removed one, answers "region not found", so that the client tries another store (J18).
 pub(super) fn refused(refusal: rights::Refusal) -> RequestError {
     match refusal {
         rights::Refusal::UnknownPolicy => RequestError::RegionNotFound { region: RegionId::default() },
@@ -291,14 +303,14 @@ pub(super) fn refused(refusal: rights::Refusal) -> RequestError {
     }
 }
 
-/// How long the client says that it waits.
+/// Returns the timeout that the client has put into the context.
 fn client_timeout(context: Option<&Context>) -> Option<Duration> {
     let longest_ms = context.map_or(0, |context| context.max_execution_duration_ms);
     (longest_ms > 0).then(|| Duration::from_millis(longest_ms))
 }
 
-/// A read without an answer had no effect, and the next store may have time for it. "Busy" would be final for some
-/// clients.
+/// Replaces "busy" and "unknown outcome" of a read by "not leader". The read had no effect, and another store may have
+/// time for it. Some clients would take "busy" as final.
 fn read_elsewhere(region: RegionId, error: RequestError) -> RequestError {
     match error {
         RequestError::Undetermined { .. } | RequestError::ServerIsBusy { .. } => not_here(region),
@@ -306,17 +318,17 @@ fn read_elsewhere(region: RegionId, error: RequestError) -> RequestError {
     }
 }
 
-/// Sends a client elsewhere, without a hint, because the leader is not known.
+/// Returns "not leader" without a hint at the leader, which makes a client try another store.
 fn not_here(region: RegionId) -> RequestError {
     RequestError::NotLeader { region, leader: None }
 }
 
-/// A request that is not answered yet: its ticket and its metrics. It ends before the
-/// answer leaves, so that a client that reads the metrics after its answer finds the request there.
+/// A request that is not answered yet, with its ticket and its metrics. It is dropped before the answer is sent, so
+/// that a client that reads the metrics after its answer finds the request there.
 pub(super) struct InFlight {
     pub(super) evaluator: Arc<Evaluator>,
     kind: RequestType,
-    /// `None` once the metrics have its time.
+    /// When the request began. It is `None` once the duration is recorded in the metrics.
     since: Option<Instant>,
     pub(super) ticket: Option<Ticket>,
 }
@@ -327,13 +339,14 @@ impl InFlight {
         Self { evaluator: Arc::clone(evaluator), kind, since: Some(Instant::now()), ticket: None }
     }
 
-    /// The answer of a request that was not served.
+    /// Counts the request as failed, and returns the answer with this error.
     fn refuse<R: RawResponse>(self, error: &RequestError) -> R {
         self.fail(error);
         R::refused(Refusal::from(error))
     }
 
-    /// Runs inside the responder, where the store hands the phases over. `rest` gets the time that they leave.
+    /// Reports the request to the slow log and the load samples. Call it inside the store's callback, because only
+    /// there can the measured phases be taken. The time outside of these phases is attributed to `rest`.
     pub(super) fn report(&mut self, report: &Report<'_>, region: RegionId, rest: Phase, error: Option<&RequestError>) {
         let Some(total) = self.stop_clock() else { return };
         self.evaluator.activity.report(report, total, || Slow {
@@ -351,7 +364,7 @@ impl InFlight {
         Some(total)
     }
 
-    /// Ends a request that was not served.
+    /// Counts the request as failed, and ends it.
     pub(super) fn fail(self, error: &RequestError) {
         let metrics = &self.evaluator.metrics;
         match error {

@@ -1,5 +1,5 @@
-//! Requests that a client sends by way of this store, because it does not reach the one that they are for. Clients say
-//! so in the header `tikv-forwarded-host`; client-java does whenever a leader does not answer.
+//! Forwards requests to another store, for a client that cannot reach that store itself. The client names the target in
+//! the header `tikv-forwarded-host`. client-java does so whenever a leader does not answer.
 
 use std::collections::BTreeMap;
 
@@ -14,14 +14,14 @@ use types::causes::with_causes;
 
 use crate::access::{CALLER, caller_header};
 
-/// Whether an address is that of a store of this cluster.
+/// A function that returns whether an address belongs to a store of this cluster.
 type Known = dyn Fn(&str) -> bool + Send + Sync;
 
-/// Hands requests on to other stores of the cluster alone.
+/// Forwards requests, but only to stores of this cluster.
 pub struct Forwarder {
     security: Security,
     is_store: Box<Known>,
-    /// At most one for each store.
+    /// The open connections by address, at most one for each store.
     channels: Mutex<BTreeMap<String, Channel>>,
 }
 
@@ -31,15 +31,15 @@ fn not_sent(mut status: Status) -> Status {
 }
 
 impl Forwarder {
-    /// Hands on to the addresses for which `is_store` says yes.
+    /// Creates a forwarder for the addresses for which `is_store` returns true.
     pub fn new(security: Security, is_store: impl Fn(&str) -> bool + Send + Sync + 'static) -> Self {
         Self { security, is_store: Box::new(is_store), channels: Mutex::default() }
     }
 
-    /// The answer of the store at an address, as it comes; `UNAVAILABLE` when there is none, so that the client tries
-    /// another way.
+    /// Sends a request to the store at `address`, and returns its response unchanged. Without a response it returns
+    /// `UNAVAILABLE`, so that the client tries another way.
     pub(super) async fn forward(&self, address: &str, mut request: http::Request<Body>) -> http::Response<Body> {
-        // The next store is the one that is meant.
+        // Remove the header, so that the next store serves the request and does not forward it again.
         request.headers_mut().remove(HOST);
         let caller = caller_header(request.extensions());
         request.headers_mut().insert(CALLER, caller);
@@ -61,7 +61,8 @@ impl Forwarder {
     fn channel(&self, address: &str) -> Result<Channel, Status> {
         let unknown = || Status::unavailable(format!("{address:?} is no store of this cluster that is known here"));
         let mut channels = self.channels.lock();
-        // No store may be left at the old address of one that has moved.
+        // Drop the connections to addresses at which no store is any more, such as the old address of a store that has
+        // moved.
         channels.retain(|known, _| (self.is_store)(known));
         if let Some(channel) = channels.get(address) {
             return Ok(channel.clone());

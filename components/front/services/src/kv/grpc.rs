@@ -1,5 +1,6 @@
-//! The services as a gRPC server takes them, with what happens to requests before their messages are read and to
-//! answers behind that.
+//! Wraps a store's gRPC services. Before a request is decoded, the wrapper forwards it if it is for another store,
+//! notes its deadline and its sender, and counts its memory. After an answer is encoded, the wrapper counts its memory
+//! until it is sent.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -23,7 +24,7 @@ pub(super) struct Guarded<S> {
     pub(super) service: S,
     pub(super) intake: Arc<Intake>,
     pub(super) answers: Arc<Answers>,
-    /// Hands requests for other stores on.
+    /// Forwards the requests that are meant for other stores. With `None`, they are refused.
     pub(super) forwarder: Option<Arc<Forwarder>>,
 }
 
@@ -46,7 +47,8 @@ where
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         if let Some(host) = request.headers().get(client::forwarding::HOST) {
             let host = String::from_utf8_lossy(host.as_bytes()).into_owned();
-            // A store of release 0.3 would see only the certificate of this store.
+            // Do not forward for a read-only certificate. A store of release 0.3 ignores the header with the original
+            // caller, and would give the request the rights of this store.
             let caller = net::Caller::at(rights::Port::Main, request.extensions());
             let is_read_only = caller.identity.certificate().is_some_and(|shown| shown.is_read_only);
             let forwarder = if is_read_only { None } else { self.forwarder.clone() };

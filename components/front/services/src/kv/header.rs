@@ -1,10 +1,10 @@
-//! What a request says about the region that it is meant for, in the order in which TiKV checks it: clients act on the
-//! first error.
+//! Reads and checks a request's `Context`, which names its cluster, store and region. The checks have the same order as
+//! in TiKV, because clients act on the first error.
 
 use proto::kvrpcpb::{ApiVersion, Context};
 use types::{ClusterId, PeerId, RegionEpoch, RegionId, RequestError, RequestHeader, StoreId, Term};
 
-/// The request was sent to another cluster. Not a region's error: the client must not repeat it here.
+/// The request was sent to the wrong cluster. This is no region error, because the client must not retry here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("request for cluster {requested} reached cluster {actual}: check the addresses of the coordinator")]
 pub(super) struct WrongCluster {
@@ -12,14 +12,14 @@ pub(super) struct WrongCluster {
     actual: ClusterId,
 }
 
-/// Checks the cluster, where the request names one.
+/// Checks the cluster id, if the request has one.
 pub(super) fn check_cluster(context: Option<&Context>, actual: ClusterId) -> Result<(), WrongCluster> {
     let requested = ClusterId(context.map_or(0, |context| context.cluster_id));
     if requested == ClusterId(0) || requested == actual { Ok(()) } else { Err(WrongCluster { requested, actual }) }
 }
 
-/// Checks the store, and gives what the region checks in its turn. A request without a context names region 0,
-/// which does not exist.
+/// Checks the store id and the API version. Returns the fields that the region checks later. A request without a
+/// context names region 0, which does not exist.
 ///
 /// # Errors
 /// `StoreNotMatch`; `Invalid` for another layout of keys than API V1.

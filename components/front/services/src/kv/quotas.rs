@@ -1,4 +1,6 @@
-//! Which requests of the main port a full prefix refuses (J21).
+//! Enforces quotas of disk space at the main port (J21). The coordinator marks a prefix as *full* when it has used up
+//! its quota, and the mark has a timestamp. Puts below a full prefix are refused, unless their transaction began before
+//! the mark.
 
 use mvcc::{Answer, Request};
 use proto::kvrpcpb::{Mutation, Op};
@@ -7,10 +9,10 @@ use proto::txn::CommandResponse;
 use rights::Rules;
 use types::{RequestError, Timestamp};
 
-/// A mark reaches the stores within two seconds.
+/// The time within which the mark "full" reaches all stores: two seconds, as a difference of timestamps.
 const SPREAD: Timestamp = Timestamp::from_parts(2000, 0);
 
-/// Judges a raw write.
+/// Refuses a raw write that puts a key below a full prefix.
 pub(super) fn judge_raw(rules: &Rules, command: &Command) -> Result<(), RequestError> {
     let put = |key: &[u8]| rules.full_prefixes().judge(key).map_err(|reason| RequestError::Invalid { reason });
     match &command.kind {
@@ -24,10 +26,10 @@ pub(super) fn judge_raw(rules: &Rules, command: &Command) -> Result<(), RequestE
     }
 }
 
-/// The outcome of a client's request that is not served; `None` for one that passes.
+/// Returns the outcome for a client's transactional request that a full prefix stops, or `None` if the request may run.
 pub(super) fn refusal(rules: &Rules, request: &Request) -> Option<Result<Answer, RequestError>> {
     let judge = |key: &[u8], start_ts| {
-        // A renewal or a revoke rewrites the countdown of its lease.
+        // A keep-alive or a revoke rewrites the TTL record `r/…` of its lease. These must work in a full prefix too.
         let is_countdown = || rules.policy().split_record(key).is_some_and(|(_, rest)| rest.starts_with(b"r/"));
         match rules.full_prefixes().judge_begun(key, start_ts) {
             Err(reason) if !is_countdown() => Some(reason),
@@ -38,9 +40,12 @@ pub(super) fn refusal(rules: &Rules, request: &Request) -> Option<Result<Answer,
         mutations.iter().filter(|it| matches!(it.op(), Op::Put | Op::Insert)).find_map(|put| judge(&put.key, start_ts))
     };
     match request {
-        // The primary has judged the writes of a replicator (M14).
+        // Only the replicator of a standby cluster sets an epoch. The primary cluster has already checked its writes
+        // (M14).
         Request::Prewrite(prewrite) if prewrite.epoch == 0 => {
-            // An earlier copy may have passed while the mark was on its way, and may have committed its transaction.
+            // An earlier copy of a retried prewrite may have passed before the mark reached its store, and may have
+            // committed the transaction. So a retry counts as older by that time, and is not refused after such a
+            // commit.
             let is_repeat = prewrite.context.as_ref().is_some_and(|context| context.is_retry_request);
             let start_ts = prewrite.start_version.saturating_sub(if is_repeat { SPREAD.get() } else { 0 });
             judge_puts(&prewrite.mutations, start_ts).map(|reason| Err(RequestError::Invalid { reason }))
@@ -50,7 +55,8 @@ pub(super) fn refusal(rules: &Rules, request: &Request) -> Option<Result<Answer,
             let is_procedure = command.mutations.is_empty() && !command.is_renewal;
             let may_put = judge_puts(&command.mutations, u64::MAX).is_some()
                 || is_procedure && keys.any(|key| judge(key, u64::MAX).is_some());
-            // The client then runs the command as a transaction, whose prewrite names its puts (J13).
+            // A stored procedure does not name its puts. The empty response makes the client run it as a transaction,
+            // whose prewrite names them (J13).
             may_put.then(|| Ok(Answer::Command(CommandResponse::default())))
         }
         _ => None,

@@ -1,4 +1,5 @@
-//! The service as gRPC sees it.
+//! Implements the gRPC trait of `tikvpb.Tikv`, and adds a store's services to the routes of its port. The table at the
+//! end lists each unary call as raw, transactional or not served.
 
 use std::convert::identity;
 use std::sync::Arc;
@@ -49,7 +50,7 @@ pub struct TikvService {
 }
 
 impl TikvService {
-    /// The service of a store, whose regions are split by `splits`. Only a raw store may lack `transactions`.
+    /// Creates the service of a store. `splits` splits its regions. `transactions` may be `None` only for a raw store.
     pub fn new(
         store: StoreHandle,
         splits: Splits,
@@ -65,7 +66,7 @@ impl TikvService {
         Self { evaluator, splits, health, intake: Intake::new(config.max_message_bytes) }
     }
 
-    /// The service's bounds, for another port of the store.
+    /// Returns the service's limits, so that another port of the store can share them.
     pub fn bounds(&self) -> SharedBounds {
         let Evaluator { admission, answers, fairness, .. } = &*self.evaluator;
         SharedBounds {
@@ -76,9 +77,9 @@ impl TikvService {
         }
     }
 
-    /// Adds this service to `routes`, with those for other stores, tools, backups and watches. All share the store's
-    /// bounds. Messages up to [`KvConfig::max_message_bytes`] are taken; the requests in them are checked against
-    /// smaller bounds.
+    /// Adds this service to `routes`, together with the services for other stores and our clients, for backups and for
+    /// watches. All share the store's limits. A message may have up to [`KvConfig::max_message_bytes`], and the
+    /// requests in it are checked against smaller limits.
     pub fn add_to(self, routes: Routes, forwarder: Option<Forwarder>) -> Routes {
         let evaluator = Arc::clone(&self.evaluator);
         let limit = evaluator.config.max_message_bytes;
@@ -107,12 +108,13 @@ impl TikvService {
             .add_service(Guarded { service: tikv, intake, answers, forwarder })
     }
 
-    /// A stream of answers to the requests of `inbound`.
+    /// Returns the `BatchCommands` stream that answers the requests of `inbound`.
     pub(super) fn open_stream<S>(&self, inbound: S, access: Access) -> BatchStream<S> {
         BatchStream::new(Arc::clone(&self.evaluator), self.health.clone(), inbound, access)
     }
 
-    /// Not generic, so that it is compiled once for all requests of transactions.
+    /// Serves a transactional request that has come as a unary call. This function is not generic, so that it is
+    /// compiled once for all types of requests.
     async fn transact(
         &self,
         request: mvcc::Request,
@@ -127,7 +129,7 @@ impl TikvService {
 }
 
 impl Evaluator {
-    /// Serves a raw request that has a call of its own.
+    /// Serves a raw request that has come as a unary call.
     pub(super) async fn serve<C: RawRequest>(
         self: &Arc<Self>,
         request: Request<C>,
@@ -147,7 +149,8 @@ impl From<WrongCluster> for Status {
     }
 }
 
-/// Tells clients the store's health, each time with a higher number, so that the newest is known.
+/// Builds TiKV's `HealthFeedback` messages. Each has a higher sequence number, so that a client knows which one is the
+/// newest.
 #[derive(Clone)]
 pub(super) struct HealthFeedbacks {
     evaluator: Arc<Evaluator>,
@@ -165,7 +168,7 @@ impl HealthFeedbacks {
     }
 }
 
-/// A stream of one answer.
+/// Returns a stream with one answer.
 fn once<T: Send + 'static>(answer: T) -> BoxStream<T> {
     Box::pin(futures::stream::iter([Ok(answer)]))
 }

@@ -1,4 +1,4 @@
-//! `SplitRegion`: clients cut regions where they know that load will come.
+//! Serves `SplitRegion`, by which clients split regions where they expect load.
 
 use mvcc::key::encode;
 use proto::convert::Refusal;
@@ -21,14 +21,15 @@ pub(super) async fn split(
     access: &Access,
     request: SplitRegionRequest,
 ) -> SplitRegionResponse {
-    // client-go splits before a large commit. After an answer without regions and without a region error, it goes on.
+    // Only root may split. client-go splits before a large commit. The refusal has no regions and no region error, so
+    // client-go goes on with the commit.
     if let Err(refusal) = access.judge(Need::Root) {
         return refused(&evaluate::refused(refusal));
     }
     match try_split(evaluator, splits, request).await {
         Ok(regions) => {
             let regions: Vec<metapb::Region> = regions.iter().map(metapb::Region::from).collect();
-            // Older clients know of two regions.
+            // Older clients read only the fields `left` and `right`.
             let ends = (regions.len() > 1).then(|| (regions[0].clone(), regions[regions.len() - 1].clone()));
             let (left, right) = ends.unzip();
             #[allow(deprecated)]
@@ -47,7 +48,7 @@ async fn try_split(
     let store = evaluator.store();
     let header = request_header(request.context.as_ref(), store.ident().store)?;
     let view = led(store, &header)?;
-    // Older clients name one key.
+    // Older clients send a single key in `split_key`.
     let mut keys = request.split_keys;
     if keys.is_empty() && !request.split_key.is_empty() {
         keys.push(request.split_key);
@@ -58,7 +59,7 @@ async fn try_split(
     splits.split(&view.descriptor, keys).await
 }
 
-/// The region that the request means, if this store leads it as the client knows it.
+/// Returns the region of the request, if this store leads it and has the version that the client knows.
 fn led(store: &StoreHandle, header: &RequestHeader) -> Result<RegionView, RequestError> {
     let region = header.region_id;
     let view = store.region(region).ok_or(RequestError::RegionNotFound { region })?;

@@ -1,4 +1,5 @@
-//! The list of a server's streams of watches: their bound, and which of them stand still or lag.
+//! Tracks the watch streams of a server: limits their number, and records for the status and the metrics which of them
+//! are stalled or lag behind.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,10 +13,10 @@ use tonic::Status;
 
 use crate::access::Access;
 
-/// Most streams that a status names.
+/// The status lists at most this many stalled streams.
 const MAX_SHOWN: usize = 10;
 
-/// Since when a watch stands still, and why.
+/// The time since when a watch has made no progress, and the reason.
 type Stall = (Instant, String);
 
 /// The streams of one server. Cheap to clone.
@@ -26,7 +27,8 @@ pub struct Streams(Arc<Mutex<List>>, Shares);
 struct List {
     last_number: u64,
     stalled: BTreeMap<u64, Stall>,
-    /// The ages of all streams' cursors in seconds, each with the stream's number.
+    /// The lag of each stream in seconds, with the stream's number. The lag is the age of the last timestamp that the
+    /// stream has delivered.
     lags: BTreeSet<(u64, u64)>,
 }
 
@@ -36,7 +38,7 @@ impl List {
     }
 }
 
-/// A stream's place in the list, until it is dropped.
+/// A stream's entry in the list. Dropping it removes the stream.
 pub(super) struct Place {
     streams: Streams,
     _share: Share,
@@ -51,8 +53,10 @@ impl Streams {
         Self(Arc::default(), Shares::new("watches", most))
     }
 
+    /// Adds a new stream to the list.
+    ///
     /// # Errors
-    /// `RESOURCE_EXHAUSTED` at the bound, or at the end of the user's share.
+    /// `RESOURCE_EXHAUSTED` when the server's limit is reached, or the user has used up its share of that limit.
     pub(super) fn enter(&self, access: &Access, metrics: &Arc<ServerMetrics>) -> Result<Place, Status> {
         let share = access.take(&self.1, 1).map_err(|denial| {
             metrics.refused_watches.inc();
@@ -75,7 +79,7 @@ impl Streams {
         })
     }
 
-    /// `None` without a stream.
+    /// Returns the status of the streams, or `None` if there is no stream.
     pub fn status(&self) -> Option<Watches> {
         let list = self.0.lock();
         let mut stalls: Vec<&Stall> = list.stalled.values().collect();
@@ -89,7 +93,7 @@ impl Streams {
 }
 
 impl Place {
-    /// Notes the age of the stream's cursor.
+    /// Records the stream's lag.
     pub(super) fn note_lag(&mut self, lag: Duration) {
         let mut list = self.streams.0.lock();
         list.lags.remove(&(self.lag_seconds, self.number));
@@ -98,7 +102,7 @@ impl Place {
         self.metrics.watch_lag.set(list.lag_seconds() as i64);
     }
 
-    /// Notes why the watch stands still, or that it goes on.
+    /// Records why the watch is stalled. `None` means that it makes progress.
     pub(super) fn note(&mut self, stall: Option<String>) {
         if stall.is_none() && self.stalled_since.is_none() {
             return;

@@ -1,7 +1,7 @@
 //! The answers to commands that TiKV has and this store does not serve.
 //!
-//! Each has a final error in the field that its clients read. They take a failed call, or an answer of no kind, for a
-//! broken network, and try again for most of a minute.
+//! Each answer has an error that clients do not retry, in the field that they read. A failed call or an empty response
+//! would not do: clients take these for a broken network, and retry for most of a minute.
 
 use proto::kvrpcpb::{GcResponse, KeyError};
 use proto::tikvpb::{CoprocessorRefusal, KeyRefusal, StoreRefusal, TextRefusal};

@@ -1,3 +1,5 @@
+//! Tests of the `BatchCommands` stream, over a store that the test steps.
+
 #![allow(clippy::unwrap_used)]
 
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -39,7 +41,8 @@ impl StoreObserver for Discard {
     }
 }
 
-/// A store of one region that does something only when it is told to, so that a test sees what is under way.
+/// Returns a store with one region, which works only when the test steps it. So the test sees which requests are in
+/// progress.
 fn store() -> (Stepper, RegionContext) {
     store_with(StoreConfig::default())
 }
@@ -87,7 +90,8 @@ struct Test {
 }
 
 impl Test {
-    /// A stream with this bound, over which messages of so many puts each come at once, and then nothing more.
+    /// Creates a stream with `bound` as its limit of unsent answers. Each number in `messages` is a message with that
+    /// many puts. All arrive at once, and the stream then stays open.
     fn new(bound: usize, messages: &[u64]) -> Self {
         let (stepper, context) = store();
         let mut next_id = 0;
@@ -115,7 +119,7 @@ impl Test {
         Self { stepper, metrics, wakes: Arc::default(), stream }
     }
 
-    /// The ids of the next message; `None` while there is none.
+    /// Returns the request ids of the next message of answers, or `None` while there is none.
     fn poll(&mut self) -> Option<Vec<u64>> {
         let waker = Waker::from(Arc::clone(&self.wakes));
         match self.stream.as_mut().unwrap().poll_next_unpin(&mut Context::from_waker(&waker)) {

@@ -1,4 +1,4 @@
-//! The messages of a watch, from and to the reader's types.
+//! Converts between the gRPC messages of a watch and the types of its reader, which is in `txn::watch`.
 
 use client::feed::OLDEST_METADATA;
 use proto::feed::{Change, WatchRequest, WatchResponse, watch_request};
@@ -6,12 +6,13 @@ use tonic::{Code, Status};
 use txn::watch::{Batch, Cursor, Limits, Order, Spare, Start, WatchError, WatchOptions};
 use types::{ClusterId, KeyRange, RequestError, Timestamp};
 
-/// The size of a response, unless one change is larger. Clients of gRPC take 4 MiB by default.
+/// The size limit of a response, unless one change is larger. gRPC clients accept 4 MiB by default.
 pub(super) const BATCH_BYTES: usize = 256 << 10;
-/// The size of a round, and of a plan without a loan.
+/// The memory that a reader may use for one round of reads while it catches up. For more, it needs a permit from the
+/// server's shared budget (`Spare`).
 const ROUND_BYTES: usize = 1 << 20;
 
-/// What a client wants to watch.
+/// A decoded watch request: the watched range, where the watch starts, and its options.
 pub(super) struct Wish {
     pub(super) range: KeyRange,
     pub(super) start: Start,
@@ -66,7 +67,8 @@ pub(super) fn response_of(batch: Batch) -> WatchResponse {
     }
 }
 
-/// `UNAVAILABLE` stands for each error after which a resume may succeed, here or at another server.
+/// Converts an error of a watch into a gRPC status. `UNAVAILABLE` stands for each error after which a resume may
+/// succeed, here or at another server.
 pub(super) fn status_of(error: WatchError) -> Status {
     let code = match &error {
         WatchError::HistoryGone { .. } => Code::OutOfRange,

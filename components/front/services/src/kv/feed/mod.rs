@@ -1,9 +1,15 @@
-//! The service `raftyard.feed.Feed`: a server runs the readers of its clients' watches, for all keys of the cluster
-//! (W18 to W20).
+//! The service `raftyard.feed.Feed`: a change feed of committed transactions, like TiKV's CDC (W18 to W20).
+//!
+//! A watch must poll the leaders of all its regions, and merge their commits up to a resolved ts. That code, the
+//! *reader*, is in the crate `txn`. Without this service, a client in another language would have to implement it
+//! again. For example, a Go program opens one stream for the prefix `orders/` at any server. That server runs the
+//! reader, and sends batches of changes. Each response has a *cursor*, from which the client can resume. The call
+//! `Hold` sets a named service GC safe point, which keeps the history after a cursor.
 //!
 //! Invariants:
-//! - A reader runs only while its stream has room, and a stream whose client takes nothing has no reader.
-//! - The server keeps nothing of a stream that a client needs: each response has a cursor for all servers.
+//! - A reader runs only while gRPC has room to send on its stream. A stream whose client reads nothing loses its
+//!   reader.
+//! - The server keeps no state that a client needs: a cursor works at every server.
 //!
 //! Reading order: this file, `stream`, `messages`.
 
@@ -46,7 +52,8 @@ impl Feed for FeedService {
         let mut access = Access::of(request.extensions());
         let transactions = self.transactions(!access.rights().allows(Need::Writer)).await?;
         let Wish { range, start, options } = Wish::read(request.into_inner(), self.spare.account())?;
-        // A cursor may have given the range. The reader refuses a cursor of any other range.
+        // Authorize only now, because the range may have come from a cursor. The reader refuses a cursor of any other
+        // range.
         judge_watch(&mut access, &range)?;
         let place = transactions.streams().enter(&access, &self.evaluator.metrics)?;
         let cluster = self.evaluator.store().ident().cluster;
@@ -77,8 +84,8 @@ impl FeedService {
         Self { spare: Spare::new(evaluator.config.max_answer_bytes), evaluator }
     }
 
-    /// A watch is a request of transactions, and so decides an open cluster, unless its certificate may only read
-    /// (T21).
+    /// Returns the store's transactions, or the reason why this cluster has none. If the cluster's kind is still open,
+    /// a watch makes it transactional like any transactional request, unless the caller may only read (T21).
     async fn transactions(&self, is_read_only: bool) -> Result<&Transactions, Status> {
         let evaluator = &self.evaluator;
         let checked = match evaluator.store().kind() {

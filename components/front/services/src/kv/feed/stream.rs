@@ -1,5 +1,8 @@
-//! One stream of a watch. gRPC polls it only while the client's window has room, and only then does its reader run
-//! (W18).
+//! One gRPC stream of a watch. Its *reader* fetches committed changes from the regions' leaders, and its *cursor* is
+//! the position after the last response.
+//!
+//! gRPC polls the stream only while the client's flow-control window has room, and only then does the reader run (W18).
+//! If the client reads nothing for a while, a task drops the reader. The next poll opens a new reader at the cursor.
 
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
@@ -26,17 +29,20 @@ use crate::kv::streams::Place;
 use crate::kv::txn::Transactions;
 use crate::notices::judge_watch;
 
-/// The opening of a reader takes at most so long. Nothing polls a stream meanwhile, so it must be less than [`UNREAD`].
+/// Opening a reader takes at most this time. Nothing polls the stream meanwhile, so it must be less than [`UNREAD`].
 const OPENING: Duration = Duration::from_secs(4);
-/// A stream that gRPC has not polled for so long gives its reader up, with the reader's memory and its subscriptions.
+/// A stream that gRPC has not polled for this time drops its reader, which frees the reader's memory and its
+/// subscriptions.
 const UNREAD: Duration = Duration::from_secs(5);
 const _: () = assert!(OPENING.as_millis() < UNREAD.as_millis(), "a stream that opens must not count as unread");
-/// The same for a reader with a loan, whose plan has cost a scan.
+/// Replaces `UNREAD` for a reader that holds a memory permit for a catch-up. Dropping that reader would waste the scan
+/// that has planned the catch-up.
 const UNREAD_WITH_LOAN: Duration = Duration::from_secs(60);
-/// A stream keeps its history for so many life times after its last poll. Its client may be at work on a full window.
+/// After its last poll, a stream keeps GC from its history for this many times `gc.life-time`. Its client may still be
+/// working through a full window of responses.
 const UNREAD_LIVES: u32 = 6;
-/// A stream ends when its server has reached no leader of a region, or no coordinator, for so long. Another server may
-/// reach them.
+/// A stream ends when its server has not reached a region's leader, or the coordinator, for this time. Another server
+/// may reach them.
 const CUT_OFF: Duration = Duration::from_secs(5);
 
 /// Opens the readers of a stream.
@@ -52,7 +58,8 @@ impl Opener {
     async fn open(self, start: Start) -> Result<ByteWatch, Status> {
         let client = self.transactions.client();
         let opening = async {
-            // Such a watch would give no batch, so its client could not tell it from a server that hangs.
+            // Refuse a start in the future. Such a watch would send no batch, so its client could not tell it from a
+            // server that hangs.
             if let Start::After(after) = start {
                 let now = client.timestamp().await.map_err(|error| status_of(error.into()))?;
                 if after > now {
@@ -77,10 +84,10 @@ fn batches(watch: ByteWatch) -> Batches {
     watch.map_err(status_of).boxed()
 }
 
-/// What a stream shares with the task that looks whether the stream is read.
+/// The state that a stream shares with its task `tend`.
 struct Shared {
     reader: Option<Batches>,
-    /// Behind the last response.
+    /// The position after the last response.
     cursor: Cursor,
     polled: Instant,
     place: Place,
@@ -123,7 +130,7 @@ impl WatchStream {
         })
     }
 
-    /// Those of the large responses.
+    /// Returns the list into which the stream puts the memory reservations of its large responses.
     pub(super) fn reservations(&self) -> Reservations {
         self.reservations.clone()
     }
@@ -149,7 +156,8 @@ impl WatchStream {
         self.misses_range_deletes |= batch.misses_range_deletes;
         let response = WatchResponse { misses_range_deletes: self.misses_range_deletes, ..response_of(batch) };
         let bytes = response.encoded_len();
-        // A response with a large value is more than a stream's share, and counts like the large answer of a scan.
+        // A response with a large value exceeds the memory that is planned for a stream. So it reserves memory like the
+        // large answer of a scan.
         if bytes > 2 * BATCH_BYTES {
             let reservation = self.evaluator.answers.reserve();
             reservation.take(bytes).map_err(|error| Status::resource_exhausted(error.to_string()))?;
@@ -175,13 +183,16 @@ impl Stream for WatchStream {
             return Poll::Ready(Some(Ok(WatchResponse { cursor, ..WatchResponse::default() })));
         }
         let batch = ready!(this.poll_reader(cx));
-        // Behind the read, so that no later commit passes a revocation. An idle reader has a batch each second (J7).
+        // Check the rights after the read, so that no commit that follows a revocation is sent. An idle reader has a
+        // batch each second, so an idle stream is checked too (J7).
         judge_watch(&mut this.access, &this.opener.range)?;
         Poll::Ready(Some(batch.and_then(|batch| this.respond(batch))))
     }
 }
 
-/// Ends with the stream. A stream with room is polled each second, because its reader then repeats its last mark.
+/// Looks after a stream until it ends: records its lag, keeps its history while the client is slow, and drops a reader
+/// that is not polled. A stream whose client reads is polled each second, because an idle reader repeats its last
+/// resolved ts.
 async fn tend(shared: Weak<Mutex<Shared>>, opener: Opener, evaluator: Arc<Evaluator>) {
     let client = opener.transactions.client();
     loop {

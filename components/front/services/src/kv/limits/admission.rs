@@ -1,4 +1,4 @@
-//! The store's bound on the requests in progress.
+//! Admission control: limits the number of requests in progress at a store, and the bytes that they write.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -16,7 +16,7 @@ pub(crate) struct Admission {
     bytes: AtomicUsize,
 }
 
-/// A request's share of the bounds; given back when it is dropped.
+/// Counts one request and its bytes against the limits, until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Ticket {
     admission: Arc<Admission>,
@@ -33,13 +33,14 @@ impl Admission {
         }
     }
 
-    /// Takes a request in, unless the store has enough to do. One that is alone is always taken, however large.
+    /// Admits a request that writes `bytes`, unless a limit is reached. A write of any size passes while no other write
+    /// is in progress.
     ///
     /// # Errors
     /// `ServerIsBusy`.
     pub(crate) fn admit(self: &Arc<Self>, bytes: usize) -> Result<Ticket, RequestError> {
-        // The counts guard no memory of their own, so their order among threads does not matter; a thread may count a
-        // ticket that another is about to give back, and a bound is then met a little early.
+        // Relaxed ordering is enough, because the counters protect no other data. A thread may count a ticket that
+        // another thread is about to drop, and then refuses a little early.
         let requests = self.requests.fetch_add(1, Ordering::Relaxed);
         let before = self.bytes.fetch_add(bytes, Ordering::Relaxed);
         let ticket = Ticket { admission: Arc::clone(self), bytes };

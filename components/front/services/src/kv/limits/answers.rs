@@ -1,8 +1,8 @@
-//! Large answers in memory: one bound for those of all clients, from the first bytes that are read until the last ones
-//! have left.
+//! One memory budget for the large answers of all clients. An answer counts from the first bytes that are read from the
+//! engine until its last bytes are sent.
 //!
-//! A client that reads slowly keeps its answer here. When the budget is spent, the answers of clients that have stopped
-//! reading are dropped.
+//! The answer of a client that reads slowly stays in memory. When the budget is used up, the answers of clients that
+//! have stopped reading are dropped.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,20 +13,21 @@ use parking_lot::Mutex;
 use store::MemoryBudget;
 use types::RequestError;
 
-/// How long a client may take nothing of its answer while others wait for the memory.
+/// An answer is dropped if its client has read nothing of it for this time, and others need the memory.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What leaves in one piece. What was handed to the connection cannot be taken back.
+/// An answer is handed to the connection in pieces of this size, because bytes that the connection has cannot be taken
+/// back.
 const PIECE_BYTES: usize = 256 << 10;
 
 /// The memory budget for the answers of all clients.
 #[derive(Debug)]
 pub(crate) struct Answers {
     max_bytes: usize,
-    /// The bound for an answer that is alone.
+    /// The limit for one answer. An answer that is alone may exceed `max_bytes` up to this size.
     max_single_bytes: usize,
     bytes: AtomicUsize,
-    /// What waits for its client.
+    /// The encoded messages that wait for their clients to read them.
     unsent: Mutex<Vec<Arc<Unsent>>>,
 }
 
@@ -35,23 +36,25 @@ impl Answers {
         Arc::new(Self { max_bytes, max_single_bytes, bytes: AtomicUsize::new(0), unsent: Mutex::default() })
     }
 
-    /// A further budget with a quarter of this one's size.
+    /// Creates a separate budget with a quarter of this one's size.
     pub(crate) fn quarter(&self) -> Arc<Self> {
         Self::new(self.max_bytes / 4, self.max_single_bytes)
     }
 
-    /// Whether an answer of this size could begin. Otherwise the answers of stalled clients make way.
+    /// Returns whether an answer of this size could begin. If there is no room, it drops the answers of stalled
+    /// clients, and returns whether there were any.
     pub(crate) fn has_room(&self, bytes: usize) -> bool {
         let held = self.bytes.load(Ordering::Relaxed);
         held == 0 || held + bytes <= self.max_bytes / 2 || self.drop_stalled(Instant::now())
     }
 
-    /// An empty reservation for one answer.
+    /// Returns an empty reservation for one answer.
     pub(crate) fn reserve(self: &Arc<Self>) -> Arc<Reservation> {
         Arc::new(Reservation { answers: Arc::clone(self), bytes: AtomicUsize::new(0) })
     }
 
-    /// An encoded message on its way to its client, which holds the answers with these reservations.
+    /// Registers an encoded message that is about to be sent. The reservations of its answers live until it is sent or
+    /// dropped.
     pub(crate) fn send(self: &Arc<Self>, message: Bytes, reservations: Vec<Arc<Reservation>>) -> Sending {
         let contents = Mutex::new(Some(Contents { message, _reservations: reservations, since: Instant::now() }));
         let entry = Arc::new(Unsent { contents });
@@ -59,7 +62,7 @@ impl Answers {
         Sending { entry, has_begun: false, answers: Arc::clone(self) }
     }
 
-    /// Gives up the answers of clients that have stopped reading. False when there are none.
+    /// Drops the answers of clients that have stopped reading. Returns false if there are none.
     fn drop_stalled(&self, now: Instant) -> bool {
         let unsent = self.unsent.lock();
         let mut has_dropped = false;
@@ -70,7 +73,7 @@ impl Answers {
     }
 }
 
-/// The memory that one answer takes; given back when it is dropped.
+/// The memory that one answer takes from the budget. Dropping the reservation gives it back.
 #[derive(Debug)]
 pub(crate) struct Reservation {
     answers: Arc<Answers>,
@@ -78,7 +81,7 @@ pub(crate) struct Reservation {
 }
 
 impl Reservation {
-    /// Whether the answer is large enough to count.
+    /// Returns whether the answer has taken any memory. Small answers take none.
     pub(crate) fn is_taken(&self) -> bool {
         self.bytes() > 0
     }
@@ -93,9 +96,10 @@ impl Reservation {
 }
 
 impl MemoryBudget for Reservation {
-    /// An answer that is alone fits up to its own bound. Others begin while half of the budget is free, so that those
-    /// that have begun can be read to their end. The one that has more than half goes on like one that is alone, or
-    /// large answers would stop each other.
+    /// Takes memory for more bytes of the answer. An answer that is alone may grow up to `max_single_bytes`. Other
+    /// answers begin only while half of the budget is free, so that those that have begun can be completed. An answer
+    /// that has more than half of the budget may grow as if it were alone. Otherwise large answers would all stop each
+    /// other.
     fn take(&self, bytes: usize) -> Result<(), RequestError> {
         let answers = &self.answers;
         let own = self.bytes.load(Ordering::Relaxed);
@@ -108,7 +112,7 @@ impl MemoryBudget for Reservation {
         }
         let most = if own == 0 { answers.max_bytes / 2 } else { answers.max_bytes };
         let is_largest = own > answers.max_bytes / 2;
-        // The counts guard no memory of their own, so that their order among threads does not matter.
+        // Relaxed ordering is enough, because the counters protect no other data.
         let fits = |held: usize| (held <= own || is_largest || held + bytes <= most).then_some(held + bytes);
         while answers.bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits).is_err() {
             if !answers.drop_stalled(Instant::now()) {
@@ -131,7 +135,7 @@ impl Drop for Reservation {
     }
 }
 
-/// A message that waits for its client; empty once it has left or was given up.
+/// A message that waits for its client. It is empty once the message is sent or dropped.
 #[derive(Debug)]
 struct Unsent {
     contents: Mutex<Option<Contents>>,
@@ -139,10 +143,10 @@ struct Unsent {
 
 #[derive(Debug)]
 struct Contents {
-    /// What is left of it.
+    /// The part of the message that is not sent yet.
     message: Bytes,
     _reservations: Vec<Arc<Reservation>>,
-    /// When the client took something last.
+    /// When the connection last took a piece.
     since: Instant,
 }
 
@@ -153,19 +157,19 @@ impl Unsent {
     }
 }
 
-/// Takes a message apart for its connection.
+/// Hands a message to its connection in pieces.
 pub(crate) struct Sending {
     entry: Arc<Unsent>,
     has_begun: bool,
     answers: Arc<Answers>,
 }
 
-/// The client took nothing of its answer, and others needed the memory.
+/// The answer was dropped, because its client read nothing and others needed the memory.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct GivenUp;
 
 impl Sending {
-    /// The next piece, and whether it is the last one.
+    /// Returns the next piece, and whether it is the last one.
     pub(crate) fn next(&mut self) -> Result<(Bytes, bool), GivenUp> {
         let mut slot = self.entry.contents.lock();
         let contents = slot.as_mut().ok_or(GivenUp)?;
@@ -175,7 +179,8 @@ impl Sending {
         if is_last {
             *slot = None;
         }
-        // A slice would keep the whole message in memory while the connection holds the piece.
+        // Copy the piece, unless it is the whole message. A slice would keep the whole message in memory while the
+        // connection holds the piece.
         let piece = if is_last && !self.has_begun { piece } else { Bytes::copy_from_slice(&piece) };
         self.has_begun = true;
         Ok((piece, is_last))
@@ -206,7 +211,7 @@ mod tests {
         first.take(5).expect("the largest answer does not give way");
         drop(first);
         second.take(60).unwrap();
-        // Alone it may take more.
+        // An answer that is alone may exceed the budget.
         second.take(500).unwrap();
         assert!(answers.reserve().take(1).is_err());
         assert!(matches!(second.take(401), Err(RequestError::Invalid { .. })), "a repeat would not help");

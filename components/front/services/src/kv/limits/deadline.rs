@@ -1,15 +1,16 @@
-//! Until when a client waits for its answer.
+//! Tracks the deadline that a client sets with the header `grpc-timeout`, so that the store begins no request that the
+//! client has given up.
 
 use std::time::{Duration, Instant};
 
 use tonic::codegen::http;
 use tonic::{Extensions, Status};
 
-/// When the client gives up.
+/// The time at which the client stops waiting.
 #[derive(Clone, Copy, Debug)]
 struct Deadline(Instant);
 
-/// Notes a request's deadline when its headers arrive: its message may take its time behind them.
+/// Records a request's deadline when its headers arrive. The message itself may arrive much later.
 pub(crate) fn note<B>(request: &mut http::Request<B>) {
     let timeout = request.headers().get("grpc-timeout").and_then(|value| parse(value.as_bytes()));
     if let Some(deadline) = timeout.and_then(|timeout| Instant::now().checked_add(timeout)) {
@@ -17,9 +18,9 @@ pub(crate) fn note<B>(request: &mut http::Request<B>) {
     }
 }
 
-/// How long the client still waits; `None` when it does not say. Drops a request whose client waits no more, before it
-/// is proposed: its client may have asked again by now, and a compare-and-swap that takes effect late would look like
-/// another client's.
+/// Returns how long the client still waits, or `None` if it has set no timeout. A request whose deadline has passed
+/// fails here, before it is proposed. Its client may have sent it again by now, and a compare-and-swap that takes
+/// effect late would look like another client's write.
 ///
 /// # Errors
 /// `DEADLINE_EXCEEDED`.
@@ -32,7 +33,7 @@ pub(crate) fn left(extensions: &Extensions) -> Result<Option<Duration>, Status> 
     Ok(Some(left))
 }
 
-/// At most eight digits and a unit, as gRPC writes timeouts; anything else is as good as none.
+/// Parses a gRPC timeout: at most eight digits and a unit. Anything else counts as no timeout.
 fn parse(value: &[u8]) -> Option<Duration> {
     let (unit, digits) = value.split_last()?;
     if !(1..=8).contains(&digits.len()) || !digits.iter().all(u8::is_ascii_digit) {

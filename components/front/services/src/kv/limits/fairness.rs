@@ -1,7 +1,9 @@
 //! Keeps a busy user from filling a server's queues, while another user is active (J20).
 //!
-//! Each user has two lanes, one for scans and one for all other requests. A lane has a window. Requests beyond it wait
-//! in the lane, in their order. So the requests of another user wait behind one window, and not behind all of them.
+//! Each user has two *lanes*: one for scans, and one for all other requests. A lane has a *window*, which limits the
+//! work that runs at a time. The work is measured in *units*, and a small request is one unit. Requests beyond the
+//! window wait in the lane, in their order. So the request of another user finds only one window of work ahead of it in
+//! the store, and not the busy user's whole backlog.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,41 +19,44 @@ use types::RequestError;
 use super::admission::{Admission, Ticket};
 use crate::config::KvConfig;
 
-/// A user counts as active for so long after a request.
+/// A user counts as active for this time after a request.
 const ACTIVE_MS: u64 = 10_000;
-/// A write counts once more for each so many bytes.
+/// A write counts as one more unit for each 8 KiB.
 const BYTES_PER_UNIT: usize = 8 << 10;
-/// A scan counts once for each so much time that the user's last scans have taken, up to a limit.
+/// A scan counts as one unit for each `MS_PER_UNIT` of the mean duration of the user's last scans, and as at most
+/// `MAX_SCAN_UNITS`.
 const MS_PER_UNIT: u64 = 2;
 const MAX_SCAN_UNITS: u64 = 32;
-/// A write of a range counts so often.
+/// A write of a range counts as this many units.
 const RANGE_UNITS: usize = 8;
-/// A running request counts for one to two periods. After that it probably waits for a lock or for a leader, and must
-/// not hold the user's other requests up. The period of scans grows with their time.
+/// Time is divided into periods, and a running request counts in the window for one to two of them. After that it
+/// probably waits for a lock or for a leader, and must not block the user's other requests. The period of a lane of
+/// scans grows with their duration, up to `MAX_PERIOD_MS`.
 const PERIOD_MS: u64 = 250;
 const MAX_PERIOD_MS: u64 = 5000;
-/// The requests of one lane take so many eighths of the server's bounds. The next user may come at any moment.
+/// One lane takes at most this many eighths of the server's limits of requests and bytes. That holds for a user who is
+/// alone too, because another user may come at any moment.
 const EIGHTHS_OF_BOUNDS: usize = 3;
-/// From so many users on, the lanes without a request are dropped.
+/// When this many users have lanes, the lanes without a request are dropped.
 const MAX_USERS: usize = 4096;
 
-/// Milliseconds by a clock that costs a request few instructions. It moves in steps of a few milliseconds.
+/// Returns the time in milliseconds, by a coarse clock that is cheap to read. It moves in steps of a few milliseconds.
 #[inline]
 fn now_ms() -> u64 {
     let now = clock_gettime(ClockId::MonotonicCoarse);
     now.tv_sec as u64 * 1000 + now.tv_nsec as u64 / 1_000_000
 }
 
-/// What a request may cost.
+/// The class of a request, which decides its lane and its units.
 #[derive(Clone, Copy)]
 pub(crate) enum Cost {
-    /// It never waits: it ends a transaction, keeps something alive, or waits by itself.
+    /// The request never waits here. It ends a transaction, keeps something alive, or is meant to wait elsewhere.
     Free,
-    /// It is about some keys.
+    /// The request reads or writes single keys.
     Keys,
-    /// It writes, and is about a range.
+    /// The request may write, and covers a range.
     Range,
-    /// It reads a range.
+    /// The request reads a range.
     Scan,
 }
 
@@ -65,35 +70,36 @@ pub(crate) struct Fairness {
 #[derive(Default)]
 struct Users {
     lanes: BTreeMap<Arc<str>, [Arc<Lane>; 2]>,
-    /// The user of the last request.
+    /// The user of the last request, with its lanes.
     last: Option<(Arc<str>, [Arc<Lane>; 2])>,
-    /// Until when that user is active, and until when any other one is.
+    /// The time until which the user in `last` is active. The next field has that time for all other users.
     last_active_until: u64,
     other_active_until: u64,
 }
 
 struct Lane {
     load: Mutex<Load>,
-    /// The first waiting request has this lock.
+    /// The first waiting request holds this lock, and the others wait for it in order.
     first: tokio::sync::Mutex<()>,
     freed: Notify,
 }
 
 #[derive(Default)]
 struct Load {
-    /// The units of the running requests that have begun in this period, and in the one before it.
+    /// The units of the running requests: first of those that began in this period, then of those that began in the
+    /// period before.
     running: [usize; 2],
     period: u64,
     period_end: u64,
     waiting: usize,
-    /// All requests that wait or run, and their bytes.
+    /// The number of requests that wait or run. `bytes` is what they write.
     requests: usize,
     bytes: usize,
-    /// The mean time of the last scans; `None` in the other lane.
+    /// The moving average of the duration of scans. It is `None` in the lane for other requests.
     scan_ms: Option<u64>,
 }
 
-/// A request's place in the window, until it is dropped.
+/// A running request's slot in the window. Dropping it frees the slot.
 pub(crate) struct Turn {
     lane: Arc<Lane>,
     units: usize,
@@ -102,7 +108,7 @@ pub(crate) struct Turn {
     began: u64,
 }
 
-/// A request's place in the queue of its lane, until it is dropped.
+/// A waiting request's place in the queue of its lane. Dropping it leaves the queue.
 pub(crate) struct Waiter {
     lane: Arc<Lane>,
     users: Arc<Mutex<Users>>,
@@ -113,7 +119,7 @@ pub(crate) struct Waiter {
     _ticket: Ticket,
 }
 
-/// When a request may begin.
+/// Says whether a request may begin now, must wait, or is refused.
 pub(crate) enum Entry {
     Now(Option<Turn>),
     Later(Box<Waiter>),
@@ -125,7 +131,8 @@ impl Fairness {
         Self { admission: Arc::clone(admission), config, users: Arc::default() }
     }
 
-    /// Takes a request that writes so many bytes. Root has no window, but is active like any user.
+    /// Decides when a request that writes `bytes` may begin. Root has no window, but its requests make it an active
+    /// user, so that the windows of the others apply.
     #[inline]
     pub(crate) fn enter(&self, rights: &Rights, cost: Cost, bytes: usize) -> Entry {
         match rights.shared_user() {
@@ -173,7 +180,7 @@ impl Fairness {
 }
 
 impl Users {
-    /// Notes a request, and gives the lanes of its user.
+    /// Records that the user is active, and returns its lanes.
     #[inline]
     fn note(&mut self, user: &Arc<str>, now: u64) -> &[Arc<Lane>; 2] {
         if !self.is_last(user) {
@@ -201,7 +208,7 @@ fn lanes_of(all: &mut BTreeMap<Arc<str>, [Arc<Lane>; 2]>, user: &Arc<str>) -> [A
     if all.len() >= MAX_USERS {
         all.retain(|_, lanes| lanes.iter().any(|lane| Arc::strong_count(lane) > 1));
     }
-    // The first scans count as long ones.
+    // The duration of a new user's scans is unknown, so the first ones count as long.
     let lanes = [None, Some(MAX_SCAN_UNITS * MS_PER_UNIT)].map(|scan_ms| {
         let load = Mutex::new(Load { scan_ms, ..Load::default() });
         Arc::new(Lane { load, first: tokio::sync::Mutex::default(), freed: Notify::new() })
@@ -210,7 +217,7 @@ fn lanes_of(all: &mut BTreeMap<Arc<str>, [Arc<Lane>; 2]>, user: &Arc<str>) -> [A
 }
 
 impl Load {
-    /// Counts a request, and gives its units, if it fits the window. One that is alone always fits.
+    /// Counts a request as running and returns its units, if it fits the window. A request always fits an empty window.
     #[inline]
     fn begin(&mut self, cost: Cost, bytes: usize, window: Option<usize>, now: u64) -> Option<usize> {
         if now >= self.period_end {
@@ -254,7 +261,7 @@ impl Waiter {
         }
     }
 
-    /// Waits in a task of the current runtime.
+    /// Waits for a window slot in a new task of the current runtime, and then calls `go_on`.
     pub(crate) fn then(self, go_on: Box<dyn FnOnce(Option<Turn>) + Send>) {
         tokio::spawn(async move { go_on(Some(self.turn().await)) });
     }
@@ -295,7 +302,7 @@ mod tests {
 
     use super::*;
 
-    /// Its requests all come at one moment.
+    /// A server whose clock stands still at `now`.
     struct Server {
         fairness: Fairness,
         now: u64,
@@ -346,7 +353,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_full_lane_holds_up_no_other_lane_and_keeps_its_order() {
-        // No period ends during the test.
+        // The time lies an hour ahead, so that no period ends during the test.
         let server = Server::at(now_ms() + 3_600_000);
         server.be_active("blog");
         let (mut turns, first) = server.fill("shop", Cost::Keys, 0);
@@ -386,7 +393,7 @@ mod tests {
 
     #[test]
     fn short_scans_widen_the_window_and_long_ones_narrow_it() {
-        // Scans that begin in the future take no time.
+        // The scans begin in the future, so their measured duration is zero.
         let mut server = Server::at(now_ms() + 3_600_000);
         (0..20).for_each(|_| drop(server.enter("shop", Cost::Scan, 0)));
         server.be_active("blog");

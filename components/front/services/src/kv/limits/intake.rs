@@ -1,6 +1,7 @@
-//! Messages on their way into the service. Clients pack many requests into one message and look at no size, so single
-//! messages may be very large; what is bounded is the memory of all messages that are not complete. Packed messages are
-//! unpacked here, within the same bound: a kilobyte can stand for a megabyte.
+//! Limits the memory of incoming gRPC messages. TiKV's clients put many requests into one message without a limit on
+//! its size, so a single message may be very large. The limit therefore applies to all incomplete messages together.
+//! Messages with gzip ("packed") are decompressed here within the same limit, because a kilobyte can expand to a
+//! megabyte.
 
 use std::io::{self, Read};
 use std::pin::Pin;
@@ -17,10 +18,10 @@ use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http;
 
-/// What a message begins with: whether it is packed, and its length.
+/// A gRPC message begins with a flag for compression and with its length.
 const HEAD_BYTES: usize = 5;
 
-/// How long a client may stop in the middle of a message.
+/// A client may pause for at most this time in the middle of a message.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 const ENCODING: &str = "grpc-encoding";
@@ -37,12 +38,12 @@ impl Intake {
         Arc::new(Self { max_bytes, bytes: AtomicUsize::new(0) })
     }
 
-    /// An empty part of the budget, for one request.
+    /// Returns an empty part of the budget, for one request.
     pub(crate) fn hold(self: &Arc<Self>) -> Held {
         Held { intake: Arc::clone(self), bytes: 0 }
     }
 
-    /// Watches over the messages of a request, and unpacks them.
+    /// Wraps the body of a request, so that its messages are counted and decompressed.
     pub(crate) fn wrap(self: &Arc<Self>, request: http::Request<Body>) -> http::Request<Body> {
         let (mut parts, body) = request.into_parts();
         let is_packed = parts.headers.get(ENCODING).is_some_and(|encoding| encoding == "gzip");
@@ -55,15 +56,17 @@ impl Intake {
     }
 }
 
-/// What one request holds of the budget.
+/// The bytes that one request holds of the budget. Dropping it gives them back.
 pub(crate) struct Held {
     intake: Arc<Intake>,
     bytes: usize,
 }
 
 impl Held {
+    /// Sets the number of bytes that the request holds.
+    ///
     /// # Errors
-    /// When the budget does not have so many bytes.
+    /// `RESOURCE_EXHAUSTED` when the budget has too few free bytes.
     pub(crate) fn set(&mut self, bytes: usize) -> Result<(), Status> {
         if bytes <= self.bytes {
             self.intake.bytes.fetch_sub(self.bytes - bytes, Ordering::Relaxed);
@@ -91,9 +94,9 @@ impl Drop for Held {
 
 /// Where a request stands in its sequence of messages.
 enum Messages {
-    /// They pass as they are.
+    /// The request has no compression. Its bytes pass unchanged, and only the position is tracked.
     Plain(Position),
-    /// What has come of the next ones. Each may be packed or not.
+    /// The request may use gzip. The buffer has the bytes of the next messages, each of which may be compressed or not.
     Packed(BytesMut),
 }
 
@@ -102,7 +105,7 @@ enum Messages {
 struct Position {
     head: [u8; HEAD_BYTES],
     head_bytes: usize,
-    /// Bytes of the message that have come, and that are to come.
+    /// The bytes of the current message that have arrived. `left` counts those that are still missing.
     came: usize,
     left: usize,
 }
@@ -138,12 +141,13 @@ struct Incoming {
     body: Body,
     messages: Messages,
     held: Held,
-    /// Runs while a message has stopped in its middle.
+    /// The timer for `STALL_TIMEOUT`. It runs while the client pauses in the middle of a message.
     stop: Option<Pin<Box<Sleep>>>,
 }
 
 impl Incoming {
-    /// What the service gets for what came; nothing when that ends before a packed message does.
+    /// Counts newly arrived bytes, and returns what the service should get. Returns `None` while a compressed message
+    /// is incomplete.
     fn take(&mut self, bytes: Bytes) -> Result<Option<Bytes>, Status> {
         match &mut self.messages {
             Messages::Plain(position) => {
@@ -162,7 +166,8 @@ impl Incoming {
                     self.held.set(came.len())?;
                     return Ok(None);
                 }
-                // The service has taken them when it asks for more.
+                // The decompressed bytes count until the next call. The service has consumed them when it asks for
+                // more.
                 Ok(Some(ready.into()))
             }
         }
@@ -176,7 +181,7 @@ impl Incoming {
     }
 }
 
-/// The next message with its head, if all of it is there.
+/// Takes the next message with its head from the buffer, if all of it is there.
 fn next_message(came: &mut BytesMut) -> Option<Bytes> {
     let head = came.first_chunk::<HEAD_BYTES>()?;
     let bytes = HEAD_BYTES + length(head);
@@ -186,7 +191,7 @@ fn next_message(came: &mut BytesMut) -> Option<Bytes> {
     Some(came.split_to(bytes).freeze())
 }
 
-/// Appends a message to `ready` as it was before it was packed.
+/// Appends a message to `ready` in uncompressed form.
 fn unpack(message: &[u8], ready: &mut Vec<u8>, held: &mut Held) -> Result<(), Status> {
     let (head, packed) = message.split_at(HEAD_BYTES);
     if head[0] == 0 {
@@ -202,7 +207,7 @@ fn unpack(message: &[u8], ready: &mut Vec<u8>, held: &mut Held) -> Result<(), St
     Ok(())
 }
 
-/// Appends the first `max_bytes` of a packed message to `plain`, and counts their memory.
+/// Decompresses at most `max_bytes` into `plain`, and counts their memory in `held`.
 pub(crate) fn gunzip(packed: &[u8], plain: &mut Vec<u8>, max_bytes: u64, held: &mut Held) -> Result<(), Status> {
     let mut contents = GzDecoder::new(packed).take(max_bytes);
     loop {

@@ -1,5 +1,14 @@
-//! The bounds of the service, in the order in which a request meets them: `intake`, `deadline`, `fairness`,
-//! `admission`, `answers`, `outgoing`.
+//! The limits that keep clients from exhausting a store's memory and queues.
+//!
+//! Clients choose the size and the number of their requests, and may stop reading at any time. For example, a hundred
+//! clients each scan 100 MiB and then hang. Without a limit their answers would stay in memory until the process dies.
+//! A request meets the limits in this order:
+//!
+//! 1. `intake` limits the memory of messages that have not fully arrived.
+//! 2. `deadline` drops a request whose client has stopped waiting.
+//! 3. `fairness` makes the requests of a busy user wait, so that other users get through.
+//! 4. `admission` limits the requests in progress, and the bytes that they write.
+//! 5. `answers` limits the memory of large answers, and `outgoing` keeps counting it until they are sent.
 
 pub(super) mod admission;
 pub(super) mod answers;

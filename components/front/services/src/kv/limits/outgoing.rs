@@ -1,4 +1,8 @@
-//! Answers on their way out of the service: the large ones keep their reservations until their client has taken them.
+//! Keeps the memory of large answers counted until their clients have read them.
+//!
+//! A *reservation* is an answer's part of the memory budget. tonic drops an answer when it has encoded it, but the
+//! encoded bytes stay in memory. So the service passes the reservations to the response's body, which holds them until
+//! it has sent those bytes.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -14,8 +18,8 @@ use tonic::{Response, Status};
 
 use super::answers::{Answers, GivenUp, Reservation, Sending};
 
-/// The reservations of the answers that were encoded since the last message left. The service puts them in, the body
-/// takes them.
+/// The reservations of the answers that were encoded since the last message was sent. The service adds them, and the
+/// response's body takes them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Reservations(Arc<Mutex<Vec<Arc<Reservation>>>>);
 
@@ -35,7 +39,8 @@ impl Reservations {
 /// An answer, and the reservations that its encoded form must keep.
 type Reserved<T> = (T, Reservations);
 
-/// The way of one answer, with its reservation, from a thread of the store to the call that waits for it.
+/// Creates a channel for one answer with its reservation. Returns the callback for a thread of the store, and the
+/// future that the call awaits.
 pub(crate) fn delivery<T: Send + 'static>()
 -> (impl FnOnce(T, Option<Arc<Reservation>>) + Send, impl Future<Output = Reserved<T>>) {
     let (sender, receiver) = oneshot::channel();
@@ -51,24 +56,24 @@ pub(crate) fn delivery<T: Send + 'static>()
     (deliver, delivered)
 }
 
-/// An answer whose encoded form keeps these reservations.
+/// Returns a gRPC response whose body will hold these reservations.
 pub(crate) fn with_reservations<R>(response: R, reservations: Reservations) -> Response<R> {
     let mut response = Response::new(response);
     response.extensions_mut().insert(reservations);
     response
 }
 
-/// The body of an answer.
+/// The body of a response, which sends large messages in pieces and holds their reservations.
 pub(crate) struct Outgoing {
     body: Body,
     answers: Arc<Answers>,
     reservations: Reservations,
-    /// A large message that is leaving.
+    /// The large message that is being sent.
     sending: Option<Sending>,
 }
 
 impl Outgoing {
-    /// The body of a response whose service says in the response's extensions what has reservations.
+    /// Wraps the body of a response, if the service has put `Reservations` into the response's extensions.
     pub(crate) fn wrap(response: http::Response<Body>, answers: &Arc<Answers>) -> http::Response<Body> {
         let (mut parts, body) = response.into_parts();
         let Some(reservations) = parts.extensions.remove::<Reservations>() else {

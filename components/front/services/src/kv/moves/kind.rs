@@ -1,4 +1,5 @@
-//! Whether a request fits the cluster's kind (T21).
+//! Checks whether a request fits the cluster's *kind*. A cluster holds raw keys or transactional keys, and never both
+//! (T21). A new cluster is *open* until the coordinator has decided its kind, which a client's request can cause.
 
 use node::agent::{Kinds, Purpose, Verdict};
 use store::StoreHandle;
@@ -12,13 +13,14 @@ pub struct KindCheck {
 }
 
 impl KindCheck {
-    /// Only a store that knows its kind may lack `kinds`.
+    /// Creates the check. `kinds` asks the coordinator for the kind. It may be `None` only for a store that knows its
+    /// kind.
     pub(super) fn new(store: StoreHandle, kinds: Option<Kinds>) -> Self {
         Self { store, kinds }
     }
 
-    /// Answers true if the store shall serve the request, and false if the request succeeds without a write. An open
-    /// store asks the coordinator first, which may decide the kind. Other stores answer within this call.
+    /// Answers true if the store shall serve the request, and false if the request succeeds without a write. A store
+    /// whose kind is open asks the coordinator first, which may decide the kind. Other stores answer within this call.
     ///
     /// The error is `Invalid` for a client of the wrong kind, and `ServerIsBusy` without an answer of the coordinator.
     pub fn check(&self, purpose: Purpose, responder: Responder<Result<bool, RequestError>>) {

@@ -1,8 +1,11 @@
-//! Requests of people and clients beside reads and writes, as futures: that a region splits, or gets other members or
-//! another leader.
+//! Helpers for administrative requests to a store's regions: a split, a change of members, or a transfer of leadership.
 //!
-//! Nothing here decides whether a request is a good idea. The region decides, under its epoch. So a request that comes
-//! twice or too late does no harm.
+//! The store answers by callbacks, but the handlers of gRPC and HTTP are futures. `ask` turns a callback into a future.
+//! `kind` checks that a request fits the cluster's kind, raw or transactional. `split` uses both. For example, a client
+//! asks to split a region at many keys. `Splits` checks the kind, and sends as many split commands as the keys need.
+//!
+//! Nothing here decides whether a request is allowed in the region's present state. The region decides that, under its
+//! epoch. So a request that comes twice or too late does no harm.
 
 mod ask;
 mod kind;

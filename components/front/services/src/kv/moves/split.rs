@@ -1,4 +1,4 @@
-//! Splitting a region at given keys.
+//! Splits a region at the keys that a client or an administrator has given.
 
 use bytes::Bytes;
 use node::agent::{Kinds, Purpose, RequestedSplit, SplitRequests};
@@ -19,24 +19,25 @@ pub struct Splits {
 }
 
 impl Splits {
-    /// Splits regions of `store`, which has a source of ids. `requests` holds the regions while their splits are under
-    /// way. In a cluster that may be open, the store asks the coordinator by `kinds`.
+    /// Creates the splitter for `store`, which must have a source of new region ids. `requests` records the regions
+    /// whose splits are in progress. `kinds` asks the coordinator for the cluster's kind (raw or transactional), if
+    /// that may still be undecided.
     pub fn new(store: StoreHandle, requests: SplitRequests, kinds: Option<Kinds>, logger: Logger) -> Self {
         Self { kind: KindCheck::new(store.clone(), kinds), store, requests, logger }
     }
 
-    /// The check that each split passes first.
+    /// Returns the check of the cluster's kind, which each split passes first.
     pub(crate) fn kind_check(&self) -> &KindCheck {
         &self.kind
     }
 
-    /// Splits a region that this store leads at keys, in any order. `region` has the range and the epoch that
-    /// the caller knows. Returns the regions that there are then, in the order of their keys; the region itself alone,
-    /// when it begins at the only key.
+    /// Splits a region that this store leads at the keys, which may come in any order. `region` has the range and the
+    /// epoch that the caller knows. Returns the resulting regions in the order of their keys. If the only key is the
+    /// region's start, the result is the unchanged region.
     ///
     /// # Errors
-    /// The store's, or that the keys do not fit the cluster's kind. With very many keys, a part of them may have been
-    /// split at before it.
+    /// The store's error, or that the keys do not fit the cluster's kind. Very many keys need several commands, so the
+    /// region may have been split at some of the keys before the error.
     pub async fn split(
         &self,
         region: &RegionDescriptor,

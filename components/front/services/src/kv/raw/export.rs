@@ -1,5 +1,5 @@
-//! The service `raftyard.backup.Exports`: the pages of a backup of raw keys (K1), and the writes of keys with their
-//! ends (X8).
+//! The service `raftyard.backup.Exports`. `Export` reads a page of raw keys for a backup (K1). `Import` writes raw keys
+//! with their absolute times of expiry, which `RawPut` cannot do (X8).
 
 use std::sync::Arc;
 

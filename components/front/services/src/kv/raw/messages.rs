@@ -1,4 +1,5 @@
-//! The raw messages in one table: their answers, their labels, their purposes, and the place for the text of an error.
+//! The table of all raw requests. A row has the request, its response, its label in the metrics, its meaning for the
+//! cluster's kind (`Purpose`), and the macro that puts an error's text into the response.
 
 use node::agent::Purpose;
 use observe::metrics::server::RequestType;
@@ -33,16 +34,17 @@ macro_rules! messages {
     };
 }
 
-/// For answers with a text field of their own, which clients do not repeat.
+/// Puts the text into the response's own field `error`. Clients do not retry after it.
 macro_rules! in_field {
     ($text:ident) => {
         Self { error: $text, ..Self::default() }
     };
 }
 
-/// For answers without one, all of them of reads. The text goes into a region error of the one kind that ends the
-/// retries of TiKV's clients and is shown to their users: with a message alone, clients take the region for moved and
-/// ask again for minutes. The pairs' own error field will not do: client-go takes such a pair for data.
+/// Puts the text into a region error, for the responses of reads that have no field `error`. It uses
+/// `RaftEntryTooLarge`, the only region error that ends the retries of TiKV's clients and is shown to their users.
+/// After a region error with only a message, clients think that the region has moved, and retry for minutes. The error
+/// field of a pair cannot be used, because client-go takes such a pair for data.
 macro_rules! in_region_error {
     ($text:ident) => {{
         let raft_entry_too_large = Some(errorpb::RaftEntryTooLarge::default());
@@ -51,7 +53,8 @@ macro_rules! in_region_error {
     }};
 }
 
-/// client-go ignores the text field of a checksum, and would take the answer for that of an empty range.
+/// Puts the text into both places. client-go ignores the field `error` of a checksum, and would take the response for
+/// that of an empty range.
 macro_rules! in_both {
     ($text:ident) => {{
         let error = $text.clone();

@@ -1,4 +1,4 @@
-//! What a planned raw request demands of its caller (J3, J11).
+//! Checks the keys and ranges of a raw request against the caller's rights (J3, J11).
 
 use node::serve::Request;
 use proto::log::{Command, Delete, Put, command, operation};
@@ -8,7 +8,8 @@ use types::KeyRange;
 
 use crate::access::Access;
 
-/// Judges the request that will run. A scan is [confined](confine) first.
+/// Authorizes the request in the form in which it will run. A scan is [confined](confine) first, which may change its
+/// ranges.
 pub(in crate::kv) fn judge(access: &Access, request: &mut Request) -> Result<(), Refusal> {
     let read = |keys: Keys<'_>| access.judge(Need::Read(keys));
     match request {
@@ -43,8 +44,9 @@ fn judge_write(access: &Access, command: &Command) -> Result<(), Refusal> {
     }
 }
 
-/// Cuts an open range of a scan to the prefix of a confined user (J11). A scan beside the prefix becomes an empty
-/// range at the prefix, so it still needs a right there.
+/// Cuts a scan with an open bound to the prefix to which the user is *confined*, if it has one. This is for clients
+/// such as client-java, whose scans have no end and would always be refused (J11). A scan outside of the prefix becomes
+/// an empty range at the prefix, so it still needs a right there.
 pub(in crate::kv) fn confine(rights: &Rights, range: &mut KeyRange) {
     if let Some(prefix) = rights.confinement()
         && (range.start.is_empty() || range.end.is_empty())

@@ -1,4 +1,5 @@
-//! How a raw request of the protocol becomes a request to a region.
+//! The traits by which a raw request of TiKV's protocol becomes a `Plan`: a request to a region, and a function that
+//! builds the answer.
 
 use node::agent::Purpose;
 use node::serve::{Request, Response};
@@ -9,48 +10,50 @@ use proto::log::Command;
 use store::{Query, StoreHandle};
 use types::{ColumnFamily, KeyRange, RequestError, RequestHeader};
 
-/// The message of a raw request. `messages` has a row for each.
+/// The protobuf message of a raw request. The table in `messages.rs` implements this trait for each one.
 pub(crate) trait RawMessage: Clone + Send + 'static {
-    /// Its answer.
+    /// The type of the request's response.
     type Response: RawResponse;
-    /// Its label in the metrics.
+    /// The request's label in the metrics.
     const KIND: RequestType;
-    /// The meaning of the request for the kind of the cluster (T21).
+    /// Says whether the request reads, writes or deletes. That decides whether a transactional or still undecided
+    /// cluster accepts it (T21).
     const PURPOSE: Purpose;
 
-    /// The context, which names the region.
+    /// Returns the context, which names the region.
     fn context(&self) -> Option<&Context>;
 }
 
 /// A raw request of a client.
 pub(crate) trait RawRequest: RawMessage {
-    /// Whether all clients of this read try again after "busy". Some of TiKV's clients give up.
+    /// Whether all clients of this read retry after "busy". Other reads get "not leader" in its place, because some of
+    /// TiKV's clients give up.
     const WAITS_WHEN_BUSY: bool = false;
 
-    /// How many bytes of keys and values it wants to write.
+    /// Returns how many bytes of keys and values the request writes.
     fn write_bytes(&self) -> usize {
         0
     }
 
-    /// Whether an answer says that a compare has failed.
+    /// Returns whether a response says that a compare has failed.
     fn is_conflict(_: &Self::Response) -> bool {
         false
     }
 
-    /// The request to the region.
+    /// Converts the request into its plan.
     ///
     /// # Errors
-    /// When the request is wrong in itself.
+    /// When the request is invalid, whatever the state of the region is.
     fn plan(self, target: &Target<'_>) -> Result<Plan<Self::Response>, RequestError>;
 }
 
 /// The answer to a raw request.
 pub(crate) trait RawResponse: prost::Message + Default + Send + 'static {
-    /// The answer of a request that was not served.
+    /// Returns the response for a request that was not served.
     fn refused(refusal: Refusal) -> Self;
 }
 
-/// A request for the [entrance](node::serve), and how its response becomes the client's answer.
+/// A request for [`node::serve`], and the function that turns the region's response into the client's answer.
 pub(crate) struct Plan<R> {
     pub(crate) request: Request,
     pub(crate) answer: fn(Response) -> R,
@@ -73,13 +76,13 @@ pub(crate) struct Target<'a> {
 }
 
 impl Target<'_> {
-    /// The region's range, if the store knows the region as the request does.
+    /// Returns the region's range, if the store has the region in the version that the request names.
     pub(crate) fn range(&self) -> Option<KeyRange> {
         self.store.addressed_region(self.header).map(|region| region.range.clone())
     }
 }
 
-/// The column family that a request names.
+/// Parses the name of a column family in a request.
 pub(crate) fn column_family(name: &str) -> Result<ColumnFamily, RequestError> {
     name.parse().map_err(|error: types::column_family::UnknownColumnFamily| invalid(error.to_string()))
 }

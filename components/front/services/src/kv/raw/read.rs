@@ -1,4 +1,4 @@
-//! Raw requests that read single keys, and one that this store never serves.
+//! Raw requests that read single keys. `RawCoprocessor` is here too, and is always refused.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ impl RawRequest for RawGetRequest {
 }
 
 impl RawRequest for RawBatchGetRequest {
-    /// The pairs that were found, in the order of the keys.
+    /// The answer has the pairs that were found, in the order of the request's keys.
     fn plan(self, _: &Target<'_>) -> Result<Plan<RawBatchGetResponse>, RequestError> {
         let family = column_family(&self.cf)?;
         if self.keys.len() > MAX_BATCH_OPERATIONS {
@@ -42,13 +42,14 @@ impl RawRequest for RawBatchGetRequest {
     }
 }
 
-/// Pairs as answers have them.
+/// Converts the pairs of a region's response into the protocol's `KvPair`s.
 pub(crate) fn kv_pairs(response: Response) -> Vec<KvPair> {
     let (pairs, _) = response.into_found().into_pairs();
     pairs.into_iter().map(|(key, value)| KvPair { key, value, ..KvPair::default() }).collect()
 }
 
-/// No such key can have been written, and an answer that repeats it would be larger than the request.
+/// Refuses a key that is too long. No such key can have been written, and an answer that repeats it would be larger
+/// than the request.
 fn check_key(key: &Bytes) -> Result<(), RequestError> {
     if key.len() > MAX_KEY_BYTES {
         return Err(invalid(format!("a key of {} bytes is longer than the limit of {MAX_KEY_BYTES}", key.len())));

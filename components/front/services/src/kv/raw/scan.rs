@@ -1,5 +1,5 @@
-//! Raw requests that look at ranges. A page has as many pairs as were asked for unless the region ends before: clients
-//! take a shorter one for the region's end and go on behind it.
+//! Raw requests that read ranges. A page has as many pairs as the client asked for, unless the region ends before.
+//! Clients take a shorter page for the end of the region, and continue in the next region.
 
 use bytes::Bytes;
 use proto::kvrpcpb::{
@@ -25,7 +25,7 @@ impl RawRequest for RawScanRequest {
 }
 
 impl RawRequest for RawBatchScanRequest {
-    /// The pages of all ranges, one behind the other.
+    /// The answer has the pages of all ranges, one after the other.
     fn plan(self, _: &Target<'_>) -> Result<Plan<RawBatchScanResponse>, RequestError> {
         check_ranges(self.ranges.len())?;
         let starts: Vec<Bytes> = self.ranges.iter().map(|range| range.start_key.clone()).collect();
@@ -70,18 +70,19 @@ fn check_ranges(ranges: usize) -> Result<(), RequestError> {
     Ok(())
 }
 
-/// The keys that a scan is about: when it goes backwards, it starts at the upper bound, which is not part of it.
+/// Returns the range of a scan. A reverse scan has its upper bound in `start`, and that key is not part of the range.
 fn directed(start: Bytes, end: Bytes, reverse: bool) -> KeyRange {
     if reverse { KeyRange { start: end, end: start } } else { KeyRange { start, end } }
 }
 
-/// One page for each range, each up to the limit.
+/// Builds a scan that reads at most `limit` pairs from each range.
 fn pages(family: &str, ranges: Vec<KeyRange>, limit: u32, key_only: bool, reverse: bool) -> Result<Scan, RequestError> {
     if limit > MAX_SCAN_PAIRS {
         return Err(invalid(format!("a scan of {limit} pairs is above the limit of {MAX_SCAN_PAIRS}: ask in pages")));
     }
     let family = column_family(family)?;
-    // Bytes end no page: a store that has no memory for one refuses it.
+    // No limit of bytes may shorten a page, because the client would skip the rest of the region. A store that lacks
+    // the memory for a page refuses the scan.
     let limit = limit as usize;
     let max_bytes = usize::MAX;
     Ok(Scan { family, ranges, limit, max_bytes, reverse, key_only, skip_cache: false })

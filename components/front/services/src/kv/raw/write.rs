@@ -1,4 +1,4 @@
-//! Raw requests that write: one command each, atomic within its region.
+//! Raw requests that write. Each becomes one raft command, so it is atomic within its region.
 
 use std::iter::{once, repeat_n};
 
@@ -14,7 +14,7 @@ use types::{CommandOutput, KeyRange, RequestError};
 
 use super::plan::{Plan, RawRequest, Target, column_family, invalid};
 
-/// A write whose puts live for so many seconds: one number for each put, and 0 for no end.
+/// Adds TTLs to a write. `seconds` has one number for each put, and 0 means that the key does not expire.
 fn with_ttls(write: Command, seconds: impl Iterator<Item = u64> + Clone) -> Command {
     if seconds.clone().all(|ttl| ttl == 0) {
         return write;
@@ -26,7 +26,8 @@ fn total(parts: impl Iterator<Item = usize>) -> usize {
     parts.fold(0, usize::saturating_add)
 }
 
-// `for_cas` asks for a write that is ordered with compare-and-swaps: every write is, by the region's log.
+// The field `for_cas` is ignored. It asks for a write that is ordered with compare-and-swaps, and the region's log
+// orders every write.
 
 impl RawRequest for RawPutRequest {
     fn write_bytes(&self) -> usize {
@@ -49,8 +50,8 @@ impl RawRequest for RawBatchPutRequest {
         let family = column_family(&self.cf)?;
         let puts = self.pairs.into_iter().map(|pair| apply::build::put(family, pair.key, pair.value));
         let write = apply::build::batch(puts.collect());
-        // client-go fills in both fields, and client-java sends one of `ttls` for all pairs. Old clients send only
-        // `ttl`.
+        // client-go fills in both `ttl` and `ttls`. client-java sends one element in `ttls` for all pairs. Old clients
+        // send only `ttl`.
         let command = match self.ttls[..] {
             [] => with_ttls(write, repeat_n(self.ttl, count)),
             _ if self.ttls.iter().all(|ttl| *ttl == 0) => with_ttls(write, repeat_n(0, count)),
@@ -95,8 +96,8 @@ impl RawRequest for RawDeleteRangeRequest {
         self.start_key.len() + self.end_key.len()
     }
 
-    /// An open end means the end of the region. Where the store does not know the region as the client does, the end
-    /// stays open, and the region refuses by its epoch.
+    /// An open end means the end of the region. If the store has another version of the region than the client, the end
+    /// stays open, and the region refuses the request for its epoch.
     fn plan(self, target: &Target<'_>) -> Result<Plan<RawDeleteRangeResponse>, RequestError> {
         let family = column_family(&self.cf)?;
         let mut range = KeyRange::new(self.start_key, self.end_key);
@@ -128,8 +129,10 @@ impl RawRequest for RawCasRequest {
     }
 }
 
+/// Builds the answer to a compare-and-swap.
+///
 /// # Panics
-/// When a compare-and-swap was answered as something else, after which no answer can be trusted.
+/// When the region's response is of another type. No answer can be trusted after such a bug.
 fn compared(response: Response) -> RawCasResponse {
     let Response::Written(CommandOutput::Compared { swapped, previous }) = response else {
         panic!("a compare-and-swap was answered as {response:?}");

@@ -1,4 +1,6 @@
-//! A store's layer of transactions, with its client, its gate and its tasks.
+//! Attaches transactions to a store. That takes four parts: the MVCC *layer*, which runs requests at the regions'
+//! leaders; the store's own transactional client; the *gate*, which holds a request back until the TSO has reached its
+//! timestamps; and the background tasks, such as GC.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -21,21 +23,21 @@ use crate::kv::streams::Streams;
 
 /// What a store's transactions need from their process.
 pub struct TxnDependencies {
-    /// Runs the tasks. Its clock must be the store's.
+    /// Runs the background tasks. Its clock must be the store's clock.
     pub executor: Arc<dyn Executor>,
-    /// The way to the other stores.
+    /// Sends requests to the other stores.
     pub links: Arc<dyn Links<Mvcc>>,
-    /// The source of timestamps and safe points.
+    /// The TSO, which also has the GC safe points.
     pub oracle: Arc<dyn Oracle>,
     /// The layer's metrics.
     pub metrics: TxnMetrics,
-    /// The layer's memory for locks.
+    /// The limits on the layer's memory for locks.
     pub lock_bounds: LockBounds,
-    /// The settings of the entrance.
+    /// The settings of transactions and watches.
     pub config: TxnConfig,
-    /// How long old versions stay.
+    /// How long old versions stay (`gc.life-time`).
     pub life_time: Duration,
-    /// Knows the spaces of leases.
+    /// The authorizer. Its policy lists the prefixes (*spaces*) below which clients keep their key leases.
     pub judge: crate::access::Judge,
 }
 
@@ -53,21 +55,21 @@ struct Parts {
     leases: ClientLeases,
     streams: Streams,
     watched: txn::watch::Locks,
-    /// What the tasks take when they start.
+    /// The layer and its queue, until `start` hands them to the background tasks.
     unstarted: Mutex<Option<(Mvcc, TaskQueue)>>,
     tasks: OnceLock<(GcConfig, Tasks)>,
 }
 
-/// A call with all that the layer needs for it.
+/// A request to the layer, with the memory budget and the callback for its answer.
 pub(super) struct Submission {
-    /// Its deadline is set.
+    /// The request. Its deadline is never `None`.
     pub(super) call: Call<Request>,
     pub(super) budget: Option<Arc<dyn MemoryBudget>>,
     pub(super) responder: Responder<Result<Answer, RequestError>>,
 }
 
 impl Transactions {
-    /// Attaches the layer to a store that is not raw. Requests that need the oracle wait for [`start`](Self::start).
+    /// Attaches the layer to a store that is not raw. Requests that need the TSO wait for [`start`](Self::start).
     pub fn attach(store: &StoreHandle, dependencies: TxnDependencies) -> Self {
         let (mvcc, queue) = Mvcc::with_bounds(dependencies.metrics, dependencies.lock_bounds);
         mvcc.set_keeps_range_deletes(dependencies.config.range_deletes == RangeDeletes::Versions);
@@ -102,8 +104,8 @@ impl Transactions {
         });
     }
 
-    /// Whether range deletes leave versions here (W16). The layer learns that from a call before
-    /// [`start`](Self::start).
+    /// Returns whether a range delete leaves versions for watches and log backups (W16). If this is called before
+    /// [`start`](Self::start), it also passes the answer to the layer.
     ///
     /// # Errors
     /// When the setting leaves the choice to the cluster, and the coordinator has not answered yet.
@@ -116,50 +118,51 @@ impl Transactions {
         Ok(keeps)
     }
 
-    /// The store's tasks and their settings, once they have started.
+    /// Returns the store's background tasks and their settings, once they have started.
     pub fn tasks(&self) -> Option<&(GcConfig, Tasks)> {
         self.0.tasks.get()
     }
 
-    /// The store's layer.
+    /// Returns the store's MVCC layer.
     pub fn layer(&self) -> &LayerHandle<Mvcc> {
         &self.0.layer
     }
 
-    /// The settings of the entrance.
+    /// Returns the settings of transactions and watches.
     pub(in crate::kv) fn config(&self) -> &TxnConfig {
         &self.0.config
     }
 
-    /// The leases of our own clients.
+    /// Returns the part that ends the expired key leases of our Rust clients.
     pub fn leases(&self) -> &ClientLeases {
         &self.0.leases
     }
 
-    /// What a client must know of the store's transactions, and of its space of leases. The first call lets the reaper
-    /// start (X15). `None` for an unknown space.
+    /// Answers a client's `Hello`: the GC life time, and the prefix and the number of the leases in its space. The
+    /// first call for a space starts its reaper, which ends expired leases (X15). Returns `None` for an unknown space.
     pub fn hello(&self, space: &str) -> Option<HelloResponse> {
         let (lease_prefix, leases) = self.0.leases.ask(space)?;
         let life_time_ms = self.0.life_time.as_millis() as u64;
         Some(HelloResponse { life_time_ms, lease_prefix, leases, ..Default::default() })
     }
 
-    /// The streams of watches whose readers use the store's client.
+    /// Returns the list of this server's watch streams.
     pub fn streams(&self) -> &Streams {
         &self.0.streams
     }
 
-    /// The transactions that hold the watches of users (J10).
+    /// Returns the resolver for the locks that hold back the watches of users. A user may lack the right to resolve
+    /// them (J10).
     pub(super) fn watched(&self) -> &txn::watch::Locks {
         &self.0.watched
     }
 
-    /// The store's own client.
+    /// Returns the store's own transactional client.
     pub fn client(&self) -> &txn::Client {
         &self.0.client
     }
 
-    /// Hands a call to the layer, when the oracle has passed its timestamps (T11, T12).
+    /// Hands a request to the layer, as soon as the TSO has reached the request's timestamps (T11, T12).
     pub(super) fn submit(&self, submission: Submission) {
         if self.0.gate.admits(&submission.call.request) {
             self.0.serve(submission);

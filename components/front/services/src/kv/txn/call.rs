@@ -1,4 +1,5 @@
-//! Admits a request of a transaction, and hands it to the layer.
+//! Admits a transactional request, and hands it to the store's MVCC layer. Requests of users other than root take a
+//! detour through `users.rs`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,11 +26,11 @@ use crate::kv::limits::answers::Reservation;
 use crate::kv::limits::fairness::Cost;
 use crate::kv::quotas;
 
-/// How long a request may wait if its client names no deadline. Without a limit, a silent oracle would hold the request
-/// for ever.
+/// The timeout of a request whose client names no deadline. Without it, a TSO that does not answer would hold the
+/// request for ever.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What a caller says beside its request.
+/// The circumstances of a request: its region, its deadline and its origin.
 #[derive(Clone)]
 pub(super) struct Conditions {
     pub(super) header: Result<RequestHeader, RequestError>,
@@ -38,13 +39,14 @@ pub(super) struct Conditions {
     /// Whether the request has come by TiKV's protocol.
     pub(super) is_from_tikv: bool,
     pub(super) source: Source,
-    /// A key that must not lie before the region.
+    /// The key at which a scan begins. The scan is refused if this key lies before the region.
     entry: Option<EntryKey>,
 }
 
 impl Evaluator {
-    /// Starts a request of one of TiKV's clients, which waits for the time `left`. `deliver` gets the answer once, as
-    /// in [`evaluate`](Self::evaluate). It gets an error if the client must not get an answer (T13).
+    /// Starts a request of one of TiKV's clients, which waits for the time `left`. `deliver` is called once, as in
+    /// [`evaluate`](Self::evaluate). It gets an error if the client must not get any answer, as after a commit with an
+    /// unknown outcome (T13).
     ///
     /// # Errors
     /// When the request is for another cluster; `deliver` is not called then.
@@ -66,6 +68,8 @@ impl Evaluator {
         Ok(())
     }
 
+    /// Reads the conditions of a request from its context and its gRPC timeout `left`.
+    ///
     /// # Errors
     /// When the context is for another cluster.
     pub(super) fn conditions(
@@ -86,7 +90,7 @@ impl Evaluator {
         })
     }
 
-    /// [`call_layer`](Self::call_layer) with the rights of the caller.
+    /// Checks the caller's rights and the quotas, and then runs [`call_layer`](Self::call_layer).
     pub(super) fn call_as(
         self: &Arc<Self>,
         access: &Access,
@@ -104,7 +108,8 @@ impl Evaluator {
         }
     }
 
-    /// The outcome of a request that a full prefix does not take (J21).
+    /// Returns the outcome for a request that writes to a prefix whose quota is used up (J21). Returns `None` if the
+    /// request may run.
     #[inline]
     pub(super) fn over_quota(
         self: &Arc<Self>,
@@ -112,7 +117,7 @@ impl Evaluator {
         conditions: &Conditions,
     ) -> Option<Result<Answer, RequestError>> {
         let rules = self.judge.rules_with_full_prefix()?;
-        // A store has judged its own client already.
+        // Another store has sent this request, and has already checked the quota for its own client.
         if matches!(conditions.source, Source::Inner) {
             return None;
         }
@@ -123,8 +128,9 @@ impl Evaluator {
         Some(outcome)
     }
 
-    /// Starts a call of the layer. `deliver` gets its outcome once, with the reservation of an answer that may be
-    /// large. `access` only names the caller, and goes on to `deliver`.
+    /// Starts a request at the layer, and checks no rights. `deliver` gets the outcome once, with the memory
+    /// reservation of an answer that may be large. `access` only names the caller in the slow log and the samples, and
+    /// is passed on to `deliver`.
     pub(super) fn call_layer(
         self: &Arc<Self>,
         access: Access,
@@ -199,6 +205,8 @@ impl Evaluator {
         transactions.submit(submission);
     }
 
+    /// Returns the store's transactions.
+    ///
     /// # Errors
     /// When the service was made without transactions.
     pub(in crate::kv) fn attached(&self) -> Result<&Transactions, RequestError> {
@@ -206,8 +214,9 @@ impl Evaluator {
         self.transactions.as_ref().ok_or_else(|| RequestError::Invalid { reason: reason.to_owned() })
     }
 
-    /// A region's range changes only with its version. So the range of now is that of the read, or the read must be
-    /// repeated.
+    /// Checks that a scan began inside its region. A region's range changes only with its version. So if the region
+    /// still has the request's version, its present range is that of the scan. Otherwise the client must repeat the
+    /// scan.
     fn check_entry(&self, header: &RequestHeader, key: EntryKey) -> Result<(), RequestError> {
         let region = self.store().addressed_region(header);
         key.check(region.as_deref().ok_or(RequestError::StaleCommand { region: header.region_id })?)

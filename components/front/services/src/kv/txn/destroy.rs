@@ -1,7 +1,8 @@
 //! `UnsafeDestroyRange`: a client asks every store to delete all versions and locks of a range.
 //!
-//! A store calls the leader of each region that it has a peer of. If a store took only the regions that it leads, a
-//! change of leader between two stores' turns would skip a region (T15).
+//! A store handles each region that it has a peer of, and calls that region's leader. If each store handled only the
+//! regions that it leads, a region could be skipped: its leadership might move from a store that is yet to come to one
+//! that is done (T15).
 
 use std::sync::Arc;
 
@@ -20,10 +21,10 @@ use crate::kv::evaluate::{Evaluator, InFlight, refused};
 use crate::kv::header::request_header;
 use crate::kv::moves::ask;
 
-/// Most regions that one request works on at a time.
+/// One request works on at most this many regions at a time.
 const CONCURRENCY: usize = 16;
 
-/// Deletes the range in the store's regions. Clients take every error as final, and the user may repeat the request.
+/// Deletes the range in the store's regions. Clients do not retry after any error, but the user may repeat the request.
 pub(in crate::kv) async fn destroy_range(
     evaluator: &Arc<Evaluator>,
     access: &Access,
@@ -60,7 +61,7 @@ async fn try_destroy(
     stream::iter(parts).map(Ok).try_for_each_concurrent(CONCURRENCY, delete).await
 }
 
-/// The parts of an encoded range that lie in the store's regions, as plain ranges.
+/// Returns the parts of an encoded range that lie in the store's regions, with their keys decoded.
 fn parts(store: &StoreHandle, range: &KeyRange) -> Result<Vec<KeyRange>, RequestError> {
     let mut parts = Vec::new();
     let mut rest = range.clone();

@@ -1,5 +1,6 @@
-//! The service `raftyard.txn.Layers`: calls of other stores and of our clients, whose errors arrive as the store gave
-//! them. A call for the layer `raw` is the poll of a watch of raw keys (W17).
+//! The service `raftyard.txn.Layers`, by which other stores and our own clients call the store's MVCC layer. Unlike in
+//! TiKV's protocol, the store's errors reach the caller unchanged. A call that names the layer `raw` is the poll of a
+//! watch of raw keys (W17).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,7 +33,8 @@ impl Layers for LayersService {
         let left = deadline::left(request.extensions())?;
         let access = Access::of(request.extensions());
         let (deliver, delivered) = delivery();
-        // Our callers take the cluster and the address from one coordinator, so the address is out of date.
+        // This fails if the call is for another cluster. Our callers get the cluster id and the address from the same
+        // coordinator, so the address must be out of date.
         let begun = self.0.serve_layer(request.into_inner(), left, &access, false, deliver);
         begun.map_err(|error| Status::failed_precondition(error.to_string()))?;
         let (response, reservations) = delivered.await;
@@ -60,7 +62,7 @@ impl Layers for LayersService {
 }
 
 impl Evaluator {
-    /// Starts a call that has come alone, or on a `BatchCommands` stream. `deliver` gets its outcome once.
+    /// Starts a request that has come as a unary call or on a `BatchCommands` stream. `deliver` gets its outcome once.
     ///
     /// # Errors
     /// When the call is for another cluster; `deliver` is not called then.
@@ -73,7 +75,8 @@ impl Evaluator {
         deliver: impl FnOnce(LayerResponse, Option<Arc<Reservation>>) + Send + 'static,
     ) -> Result<(), WrongCluster> {
         let mut conditions = self.conditions(request.context.as_ref(), left)?;
-        // That store may not know of its removal yet, and has then admitted a client by an outdated policy (J18).
+        // Refuse a removed store. It may not know of its removal yet, and may have admitted a client by an outdated
+        // policy (J18).
         if access.issuer().is_some_and(|judge| judge.is_removed(request.from_store_id.into())) {
             let reason = "the calling server is removed from its cluster: ask another server";
             deliver(wire::response(Err(RequestError::ServerIsBusy { reason })), None);
@@ -108,7 +111,7 @@ impl Evaluator {
     }
 }
 
-/// A malformed poll counts as one for all keys.
+/// Checks that the caller may read the range of a poll. A malformed poll counts as one for all keys.
 fn judge_poll(access: &Access, request: &LayerRequest) -> Result<(), RequestError> {
     if access.rights().is_root() {
         return Ok(());
@@ -125,7 +128,7 @@ fn decode(request: LayerRequest) -> Result<mvcc::Request, RequestError> {
     Ok(mvcc::Request::decode(request.request)?)
 }
 
-/// The start of a name, which may have any length.
+/// Shortens a layer's name for an error message, because a client may send a name of any length.
 fn cut(name: &str) -> String {
     name.chars().take(types::LayerName::MAX_BYTES).collect()
 }

@@ -1,7 +1,9 @@
-//! The reapers for the leases of our own clients: one for each space (X15, J14).
+//! Starts and stops the *reapers*, which end the expired key leases of our Rust clients (X15). The records of leases
+//! lie below a prefix, which is called a *space*. Each application may have its own space, and each space has its own
+//! reaper (J14).
 //!
-//! A reaper's watch costs a little work all the time, and most spaces have no lease. So it starts only when a client
-//! asks for the number of the leases, or when this store has a record of one.
+//! A reaper's watch costs a little work all the time, and most spaces have no lease. So a reaper starts only when a
+//! client asks for the number of leases in its space, or when this store has the record of a lease there.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -24,15 +26,16 @@ use crate::access::Judge;
 
 const LOOK_PERIOD: Duration = Duration::from_secs(1);
 
-/// The leases of all spaces.
+/// The reapers of all spaces at one store.
 pub struct ClientLeases {
     store: StoreHandle,
     client: Client,
     judge: Judge,
     prefix: Bytes,
-    /// By their prefixes. `None` for one that a client has asked for, until it starts.
+    /// The reapers by the prefixes of their spaces. `None` stands for a reaper that a client has asked for, and that
+    /// has not started yet.
     reapers: Mutex<BTreeMap<Bytes, Option<(Leases, Reaper)>>>,
-    /// A former prefix below which leases live.
+    /// An earlier value of `txn.lease-prefix` below which leases are still alive.
     left_behind: Mutex<Option<String>>,
 }
 
@@ -49,8 +52,8 @@ impl ClientLeases {
         }
     }
 
-    /// Starts and stops the reapers for ever. `former` has the earlier values of `txn.lease-prefix`. Only the default
-    /// space shows metrics. Call it when the cluster's kind is txn.
+    /// Starts and stops the reapers, and never returns. `former` has the earlier values of `txn.lease-prefix`. Only the
+    /// reaper of the default space reports to `metrics`. Call this when the cluster is known to be transactional.
     pub async fn reap(&self, former: &[String], metrics: LeaseMetrics, logger: &Logger) {
         let mut policies = self.judge.subscribe();
         let mut metrics = Some(metrics);
@@ -99,7 +102,8 @@ impl ClientLeases {
         if is_setting { Some(self.prefix.clone()) } else { rules.policy().space_prefix(space).map(Bytes::from) }
     }
 
-    /// Reads the engine, and so wakes no region. A committed record may still be a lock, if its client has died.
+    /// Returns whether this store may have a TTL record of these leases. It reads the engine directly, and so wakes no
+    /// hibernating region. Locks count too, because a committed record may still be a lock if its client has died.
     async fn may_have_records(&self, leases: &Leases) -> bool {
         let KeyRange { start, end } = leases.records().all_countdowns();
         let store = self.store.clone();
@@ -110,13 +114,13 @@ impl ClientLeases {
         spawn_blocking(move || has_any(ColumnFamily::Lock) || has_any(ColumnFamily::Write)).await.unwrap_or(true)
     }
 
-    /// The value of `txn.lease-prefix`.
+    /// Returns the value of `txn.lease-prefix`.
     pub fn prefix(&self) -> &Bytes {
         &self.prefix
     }
 
-    /// The prefix of a space, and the number of its leases: zero until its reaper has counted. Lets that reaper start,
-    /// also if this store has no record. `None` for an unknown space.
+    /// Returns the prefix of a space and the number of its leases, which is zero until its reaper has counted them.
+    /// Makes that reaper start, even if this store has no record. Returns `None` for an unknown space.
     pub(super) fn ask(&self, space: &str) -> Option<(Bytes, u64)> {
         let prefix = self.prefix_of(space)?;
         let mut reapers = self.reapers.lock();
@@ -124,7 +128,7 @@ impl ClientLeases {
         Some((prefix, running.map_or(0, |(leases, _)| leases.records().counted.load(Ordering::Relaxed) as u64)))
     }
 
-    /// Why leases stay after their time, if they do.
+    /// Returns a text for the health report if some leases do not end when they expire.
     pub fn trouble(&self) -> Option<String> {
         if let Some(prefix) = &*self.left_behind.lock() {
             return Some(format!(
@@ -139,7 +143,8 @@ impl ClientLeases {
     }
 }
 
-/// With rights on, only the spaces of the policy: below any other prefix, users could forge records.
+/// Returns the prefixes that get a reaper. With authentication on, these are only the spaces of the policy. A reaper
+/// acts as root, and below any other prefix a user could forge records that make it write or delete any key.
 fn reaped(policy: &Policy, setting: &Bytes, former: &[String]) -> BTreeSet<Bytes> {
     let spaces = policy.spaces.iter().filter_map(|name| policy.space_prefix(name));
     let mut prefixes: BTreeSet<Bytes> = spaces.chain(policy.lease_prefix.clone()).map(Bytes::from).collect();

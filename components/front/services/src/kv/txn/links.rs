@@ -1,4 +1,5 @@
-//! The way from a store's tasks to the regions. The store's own regions need neither the coordinator nor the network.
+//! Routes the requests of a store's own transactional client to the regions' leaders. For regions that this store
+//! leads, it needs neither the coordinator (PD) nor the network.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -13,13 +14,14 @@ use types::{Peer, RegionDescriptor, RegionId, StoreId};
 
 use crate::kv::moves::ask;
 
-/// The way of transactions to the other stores. The generic code of the links is compiled where this cast stands.
+/// Turns the gRPC connections to other stores into a trait object. Generic code is compiled in the crate that has this
+/// cast, and this crate is optimised in the profile `dev` too.
 #[inline(never)]
 pub fn links_of_transactions(links: GrpcLinks) -> Arc<dyn Links<Mvcc>> {
     Arc::new(links)
 }
 
-/// A store's view of the cluster: its own regions by `layer`, and all other regions by `others`.
+/// Returns the `Host` by which a store calls regions: its own through `layer`, and all others through `others`.
 pub(super) fn store_host(
     store: &StoreHandle,
     layer: &LayerHandle<Mvcc>,
@@ -41,7 +43,8 @@ impl Links<Mvcc> for StoreLinks {
             Seek::At(key) => self.store.region_at(key),
             Seek::Before(end) => self.store.region_before(end),
         };
-        // A follower may have been removed, and would then name the same old region at each try.
+        // Trust the local view only at a leader. A follower may have been removed, and would then return the same
+        // outdated region at each retry.
         match view.filter(|view| view.role == Role::Leader && seek.fits(&view.descriptor.range)) {
             Some(view) => Box::pin(ready(Ok(((*view.descriptor).clone(), Some(view.peer))))),
             None => self.others.locate(seek),

@@ -1,5 +1,5 @@
-//! The transactional messages of TiKV's protocol, in one table: their forms on a stream, their labels, and their fields
-//! for errors.
+//! The table of the transactional messages of TiKV's protocol. A row has a request's name in the MVCC layer, its name
+//! on a `BatchCommands` stream, its label in the metrics, and its response with the field for an error.
 
 use bytes::Bytes;
 use mvcc::{Answer, Request};
@@ -13,7 +13,8 @@ use crate::kv::limits::fairness::Cost;
 
 macro_rules! messages {
     ($($layer:ident, $stream:ident, $label:ident, $response:ident { $field:ident: $form:expr };)*) => {
-        /// The request in a command of a stream; `None` if the layer serves no such command.
+        /// Converts a command of a stream into a request of the layer. Returns `None` if the layer serves no such
+        /// command.
         pub(in crate::kv) fn request(command: Command) -> Option<Request> {
             match command {
                 $(Command::$stream(request) => Some(Request::$layer(request)),)*
@@ -21,7 +22,8 @@ macro_rules! messages {
             }
         }
 
-        /// An answer as a stream carries it; `None` if TiKV's protocol has no such answer.
+        /// Converts an answer of the layer into its form on a stream. Returns `None` if TiKV's protocol has no such
+        /// answer.
         pub(in crate::kv) fn reply(answer: Answer) -> Option<Reply> {
             match answer {
                 $(Answer::$layer(response) => Some(Reply::$stream(response)),)*
@@ -29,7 +31,7 @@ macro_rules! messages {
             }
         }
 
-        /// The metric label of a request, and its context, which names the region.
+        /// Returns the metric label of a request, and its context, which names the region.
         pub(super) fn describe(request: &Request) -> (RequestType, Option<&Context>) {
             match request {
                 $(Request::$layer(request) => (RequestType::$label, request.context.as_ref()),)*
@@ -40,7 +42,7 @@ macro_rules! messages {
             }
         }
 
-        /// The answer of a request that was not served; `None` if TiKV's protocol has no such request.
+        /// Builds the answer for a request that was not served. Returns `None` if TiKV's protocol has no such request.
         pub(super) fn refused(label: RequestType, refusal: Refusal) -> Option<Answer> {
             let (region_error, text) = match refusal {
                 Refusal::Region(error) => (Some(error), None),
@@ -76,7 +78,7 @@ messages! {
     DeleteRange, DeleteRange, KvDeleteRange, DeleteRangeResponse { error: std::convert::identity };
 }
 
-/// A text as the error that every client takes as final.
+/// Wraps a text into the error `abort`, after which no client retries.
 fn one(abort: String) -> Option<Box<KeyError>> {
     Some(Box::new(KeyError { abort, ..KeyError::default() }))
 }
@@ -85,7 +87,7 @@ fn list(abort: String) -> Vec<KeyError> {
     vec![KeyError { abort, ..KeyError::default() }]
 }
 
-/// How many bytes of keys and values a request wants to write.
+/// Returns how many bytes of keys and values a request writes.
 pub(super) fn write_bytes(request: &Request) -> usize {
     let pairs = |mutations: &[Mutation]| mutations.iter().map(|pair| pair.key.len() + pair.value.len()).sum::<usize>();
     let keys = |keys: &[Bytes]| keys.iter().map(Bytes::len).sum::<usize>();
@@ -102,7 +104,8 @@ pub(super) fn write_bytes(request: &Request) -> usize {
     }
 }
 
-/// A request that ends a transaction or keeps it alive never waits: others may wait for its locks (J20).
+/// Returns the class of a request for the fair queuing of users. A request that ends a transaction or keeps it alive
+/// never waits there, because the requests ahead of it may wait for its locks (J20).
 pub(super) fn cost(request: &Request) -> Cost {
     match request {
         Request::Command(command) if command.is_renewal => Cost::Free,
@@ -113,7 +116,7 @@ pub(super) fn cost(request: &Request) -> Cost {
     }
 }
 
-/// Whether the answer may hold values, many locks or a large one, and so needs a reservation.
+/// Returns whether the answer may hold values, many locks or a large lock, and so needs a reservation of memory.
 pub(super) fn may_answer_much(request: &Request) -> bool {
     matches!(
         request,

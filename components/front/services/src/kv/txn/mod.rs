@@ -1,12 +1,19 @@
-//! Requests of transactions, on their way to the store's layer.
+//! Takes transactional requests to the store's MVCC *layer*, the code that runs Percolator's commands at a region's
+//! leader.
 //!
-//! TiKV's clients send them to `tikvpb.Tikv`; other stores and our tools send them to `raftyard.txn.Layers`. Both ways
-//! have the same checks, in this order: the rights (J3), the header, the store's bounds, the cluster's kind (T21), the
-//! timestamps (T11, T12). A request that passes at once goes to the layer on the caller's thread.
+//! The layer trusts its input, and knows no users. This module protects it. For example, a read with an invented
+//! timestamp in the future would raise the region's `max_ts`, and push all later commits beyond it. So the read waits
+//! here until the TSO has reached its timestamp, or is refused.
+//!
+//! TiKV's clients send their requests to `tikvpb.Tikv`. Other stores, our clients and our tools send them to
+//! `raftyard.txn.Layers`. Both ways have the same checks, in this order: the caller's rights (J3), the request's
+//! context, the store's limits, the cluster's kind (T21), and the timestamps (T11, T12). A request that passes at once
+//! goes to the layer on the caller's thread.
 //!
 //! Invariants:
-//! - TiKV's clients never get an answer to a prewrite or a commit with an unknown outcome (T13).
-//! - They never get `ServerIsBusy`, which ends a transaction of client-rust.
+//! - TiKV's clients never get an answer to a prewrite or a commit with an unknown outcome. After any answer they might
+//!   roll back a committed transaction (T13).
+//! - TiKV's clients never get `ServerIsBusy`, which ends a transaction of client-rust.
 //!
 //! Reading order: `attachment`, `call`, `outcome` with `messages`, `layers`, `needs` with `users`, `destroy` with
 //! `range_deletes`, `safe_ts`, `links`.

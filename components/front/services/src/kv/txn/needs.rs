@@ -1,4 +1,5 @@
-//! What a request of a transaction demands of its caller (J3), and how a refusal is told (J12).
+//! Checks the keys of a transactional request against the caller's rights (J3). Also chooses the error for a refusal,
+//! so that TiKV's clients do not mistake it for a rollback (J12). READ and WRITE are the two rights on keys.
 
 use std::mem::take;
 use std::time::Duration;
@@ -16,9 +17,10 @@ use crate::access::Access;
 use crate::kv::evaluate::refused;
 use crate::kv::raw::needs::confine;
 
-/// A record `k/id/key` has a tag and a reserved value of 64 KiB. A reaper must fit many into one transaction (J14).
+/// The largest value of a record `k/id/key`, which attaches a key to a lease: a tag, and a reserved value of 64 KiB.
+/// The task that ends expired leases must fit many such values into one transaction (J14).
 const MAX_LISTING_BYTES: usize = 1 + (64 << 10);
-/// No client repeats a prewrite for longer.
+/// No client retries a prewrite for longer than this.
 const LONGEST_REPEAT: Duration = Duration::from_secs(120);
 const IN_DOUBT: RequestError = RequestError::Undetermined {
     reason: "permission denied: the caller may not write a key of a transaction that may be committed; \
@@ -28,17 +30,21 @@ const IN_DOUBT: RequestError = RequestError::Undetermined {
 /// How a store serves a request that it does not refuse.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Way {
-    /// As for root.
+    /// The request runs as it would for root.
     Direct,
-    /// The caller may only read the keys, so the store reads again after a lock (J10).
+    /// The caller may only read the keys, and so cannot resolve their locks. The store resolves a lock that the read
+    /// meets, and reads again (J10).
     Reader,
-    /// The store finds the keys first (J9).
+    /// The request resolves or rolls back locks without naming keys. The store first finds the keys whose locks the
+    /// caller may end (J9).
     Keyless,
-    /// The command must run as a transaction (J13).
+    /// The request is a stored procedure that does not name all its keys. The client is told to run it as a transaction
+    /// (J13).
     Unfit,
 }
 
-/// Judges a request, and removes its hints that reach beyond the caller's WRITE.
+/// Authorizes a request, and returns how to serve it. Removes the optional parts of the request for which the caller
+/// lacks WRITE.
 pub(super) fn judge(access: &Access, request: &mut Request, is_from_tikv: bool) -> Result<Way, Refusal> {
     let may_write = |keys: Keys<'_>| access.rights().allows(Need::Write(keys));
     // WRITE includes READ.
@@ -54,7 +60,8 @@ pub(super) fn judge(access: &Access, request: &mut Request, is_from_tikv: bool) 
         Request::Scan(scan) => {
             let (start, end) = (&mut scan.start_key, &mut scan.end_key);
             let (low, high) = if scan.reverse { (end, start) } else { (start, end) };
-            // Our client also scans the queues of locks, which must never look empty (J11).
+            // Cut only the scans of TiKV's clients to a confined user's prefix. Our client also scans the queues of its
+            // distributed locks, and a cut scan would make such a queue look empty (J11).
             if is_from_tikv {
                 let mut range = KeyRange::new(take(low), take(high));
                 confine(access.rights(), &mut range);
@@ -62,7 +69,7 @@ pub(super) fn judge(access: &Access, request: &mut Request, is_from_tikv: bool) 
             }
             return look(Keys::Range(low, high));
         }
-        // Only a replicator names an epoch (M8).
+        // Only the replicator of a standby cluster sets an epoch, and it must be root (M8).
         Request::ScanLock(ScanLockRequest { epoch: 1.., .. })
         | Request::Prewrite(PrewriteRequest { epoch: 1.., .. }) => {
             access.judge(Need::Root)?;
@@ -73,14 +80,17 @@ pub(super) fn judge(access: &Access, request: &mut Request, is_from_tikv: bool) 
         Request::Changes(ChangesRequest { start_key, end_key, pushed, .. })
         | Request::Poll(PollRequest { start_key, end_key, pushed, .. }) => {
             read(access, [Keys::Range(start_key, end_key)])?;
-            // The journal of all watches believes a push (W22), and only a writer of the primary key can know of one.
+            // A *push* claims that a transaction's `min_commit_ts` was raised. The store believes it for all watches
+            // (W22). So keep it only from a caller that may write the primary key, because no other can have made the
+            // push.
             pushed.retain(|push| push.primary.as_ref().is_some_and(|primary| may_write(Keys::One(primary))));
         }
-        // A log backup learns the version of a region by this request. The answer loses the keys beyond READ.
+        // A log backup uses this request to learn the version of a region, so any user may send it. Keys that the user
+        // may not read are removed from the answer.
         Request::Waits(_) => access.judge(Need::User)?,
         Request::Prewrite(prewrite) => {
             mutate(access, &prewrite.mutations)?;
-            // The first key is judged already, and is mostly the primary.
+            // The first mutation's key is checked already, and is usually the primary. So skip it here.
             let first = prewrite.mutations.first().map(|mutation| &mutation.key);
             write(
                 access,
@@ -104,7 +114,8 @@ pub(super) fn judge(access: &Access, request: &mut Request, is_from_tikv: bool) 
         Request::DeleteRange(delete) => access.judge(Need::Write(Keys::Range(&delete.start_key, &delete.end_key)))?,
         Request::RangeLock(lock) => {
             access.judge(Need::Writer)?;
-            // A transaction also claims the ranges that it only reads, and any range lock may be lost (J13).
+            // A transaction also asks for range locks on ranges that it only reads. These are dropped and not refused,
+            // which is safe because any range lock may be lost (J13).
             lock.ranges.retain(|range| may_write(keys_of(range)));
         }
         Request::Command(command) => return judge_command(access, command),
@@ -113,14 +124,16 @@ pub(super) fn judge(access: &Access, request: &mut Request, is_from_tikv: bool) 
             read(access, retire.ranges.iter().map(keys_of))?;
         }
         Request::Renewal(renewal) if renewal.reaper == 0 => write(access, [&renewal.key])?,
-        // A stranger's seat or turn would keep the reapers from their work (X20, X21).
+        // These requests choose which servers track the expiry of leases, and which one revokes a lease. A user who
+        // took such a slot would keep the servers from that work (X20, X21).
         Request::Renewal(_) | Request::Seat(_) => access.judge(Need::Root)?,
         Request::Gc(_) | Request::Detect(_) | Request::Group(_) | Request::Seal(_) => access.judge(Need::Root)?,
     }
     Ok(Way::Direct)
 }
 
-/// Only a commit and a plain renewal name all keys that they touch (J13).
+/// Authorizes the call of a stored procedure. Only a commit and a plain keep-alive name all keys that they touch, so
+/// only these run directly (J13).
 fn judge_command(access: &Access, command: &CommandRequest) -> Result<Way, Refusal> {
     if command.is_renewal {
         write(access, &command.keys)?;
@@ -132,7 +145,8 @@ fn judge_command(access: &Access, command: &CommandRequest) -> Result<Way, Refus
     Ok(if is_commit || txn::Procedure::is_plain_renewal(command) { Way::Direct } else { Way::Unfit })
 }
 
-/// Our client names a single key as a range, and the records of leases have rules for single keys (J14).
+/// Converts a range of the protocol for the check of rights. Our client sends a single key as the range up to its
+/// successor. That must count as one key, because the records of leases may be written only as single keys (J14).
 fn keys_of(range: &kvrpcpb::KeyRange) -> Keys<'_> {
     let (start, end) = (&range.start_key[..], &range.end_key[..]);
     if end.strip_suffix(&[0]) == Some(start) { Keys::One(start) } else { Keys::Range(start, end) }
@@ -165,10 +179,11 @@ fn mutate(access: &Access, mutations: &[Mutation]) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// A refusal for one of TiKV's clients, which must not take it for "not committed" (J12).
+/// Converts a refusal into the error for one of TiKV's clients. If an earlier copy of the request may have committed
+/// the transaction, the error is "unknown outcome", so that the client does not conclude "not committed" (J12).
 pub(super) fn refusal_for_tikv(access: &Access, request: &Request, refusal: Refusal) -> RequestError {
     let may_be_committed = match request {
-        // client-go overlooks the error of that check, and takes the missing locks for a rollback.
+        // client-go ignores the error field of `CheckSecondaryLocks`, and would take the missing locks for a rollback.
         Request::Commit(_) | Request::CheckSecondaryLocks(_) => true,
         Request::Prewrite(prewrite) => {
             prewrite.context.as_ref().is_some_and(|context| context.is_retry_request)

@@ -1,4 +1,4 @@
-//! What TiKV's clients are told about the outcome of a request.
+//! Converts the outcome of a transactional request into an answer on which all of TiKV's clients act correctly.
 
 use mvcc::Answer;
 use observe::metrics::server::RequestType;
@@ -9,11 +9,11 @@ use types::{RegionId, RequestError};
 
 use super::messages;
 
-/// The answer for a client.
+/// Returns the answer for one of TiKV's clients.
 ///
 /// # Errors
-/// The unknown outcome of a prewrite or a commit. After any answer to it, an older client-go may roll back what is
-/// committed (T13).
+/// When the outcome of a prewrite or a commit is unknown. The client must then get no answer, because an older
+/// client-go may roll back a committed transaction after any answer (T13).
 pub(super) fn for_client(
     label: RequestType,
     region: RegionId,
@@ -41,11 +41,11 @@ pub(super) fn for_client(
 fn refusal(region: RegionId, error: &RequestError) -> Refusal {
     let told = errorpb::Error { message: error.to_string(), ..errorpb::Error::default() };
     match error {
-        // The other commands may be repeated.
+        // All requests but prewrite and commit are safe to repeat. `StaleCommand` makes the client retry.
         RequestError::Undetermined { .. } => {
             Refusal::Region(Box::new(errorpb::Error { stale_command: Some(errorpb::StaleCommand {}), ..told }))
         }
-        // After this error, all clients pause and try again.
+        // Send "not leader" without a leader in place of "busy". After that error, all clients pause and retry.
         RequestError::ServerIsBusy { reason } => {
             let message = format!("store is busy: {reason}; try again later");
             let not_leader = Some(errorpb::NotLeader { region_id: region.0, leader: None });

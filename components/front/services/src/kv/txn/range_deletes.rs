@@ -1,4 +1,5 @@
-//! A range delete as transactions, so that it leaves versions for watches and log backups (W16).
+//! Serves `KvDeleteRange` by transactions that delete each key. That leaves versions, which watches and log backups
+//! need to see the deletes (W16).
 
 use bytes::Bytes;
 use layer::Call;
@@ -10,10 +11,12 @@ use types::{KeyRange, RequestError};
 use super::attachment::{Submission, Transactions};
 use crate::kv::moves::ask;
 
-/// The client repeats its request, and the repeat has fewer keys to delete.
+/// The error for a range delete that has not finished in time. The client retries, and the retry has fewer keys to
+/// delete.
 const UNFINISHED: RequestError = RequestError::ServerIsBusy { reason: "the range delete has not ended yet" };
 
-/// Serves a call with a `DeleteRange`, until its deadline.
+/// Serves a `DeleteRange` request in a task, until its deadline. If the cluster is set to destroy ranges, the request
+/// goes to the MVCC layer as it is.
 pub(super) fn delete_range(store: &StoreHandle, transactions: &Transactions, submission: Submission) {
     let store = store.clone();
     let transactions = transactions.clone();
@@ -34,7 +37,7 @@ async fn delete(store: &StoreHandle, transactions: &Transactions, call: Call<Req
     let Request::DeleteRange(request) = call.request.clone() else { unreachable!("the caller has looked") };
     let wanted = key::encode_range(&request.start_key, &request.end_key);
     let header = call.header;
-    // This request deletes nothing, and has the same region errors as the real one.
+    // First send a request that deletes nothing. It gets the same region errors as the real one, such as "not leader".
     let trial = call.map(|_| DeleteRangeRequest { notify_only: true, ..request }.into());
     ask(|responder| transactions.layer().call(trial, responder)).await?;
     let region = store.addressed_region(&header).ok_or(RequestError::StaleCommand { region: header.region_id })?;
@@ -52,11 +55,12 @@ async fn delete(store: &StoreHandle, transactions: &Transactions, call: Call<Req
     Ok(Answer::DeleteRange(DeleteRangeResponse { error, ..DeleteRangeResponse::default() }))
 }
 
-/// An encoded range as a plain one; `None` if it has no key.
+/// Decodes the borders of an encoded range. Returns `None` if the range holds no key.
 pub(super) fn plain_range(range: &KeyRange) -> Result<Option<KeyRange>, RequestError> {
     let start = plain(&range.start)?;
     let end = plain(&range.end)?;
-    // The row of the empty key may be a border. As a plain end it would mean "no end"; and no key lies before it.
+    // The end may be the encoded form of the empty key. Decoded, it would mean "no end", although no key lies before
+    // it.
     let has_keys = !range.is_empty() && (range.end.is_empty() || !end.is_empty());
     Ok(has_keys.then_some(KeyRange { start, end }))
 }

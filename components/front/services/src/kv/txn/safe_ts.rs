@@ -6,11 +6,11 @@ use types::{ClusterKind, Timestamp};
 
 use crate::kv::evaluate::Evaluator;
 
-/// The age of that timestamp, and the longest wait for a new one. client-go asks every two seconds.
+/// The greatest age of that timestamp, and also the longest wait for a new one. client-go asks every two seconds.
 const MAX_AGE: Duration = Duration::from_secs(1);
 
-/// The answer to `GetStoreSafeTS`. It is zero without transactions or without the oracle, and client-go then keeps its
-/// last one.
+/// Returns the answer to `GetStoreSafeTS`. It is zero if the cluster has no transactions or the TSO does not answer.
+/// client-go then keeps its last value.
 pub(in crate::kv) async fn safe_ts(evaluator: &Evaluator) -> Timestamp {
     let Some(transactions) = &evaluator.transactions else { return Timestamp::ZERO };
     if evaluator.store().kind() != ClusterKind::TXN {

@@ -1,7 +1,11 @@
-//! The requests of callers other than root.
+//! Serves the transactional requests of callers other than root.
 //!
-//! A lock is *foreign* when its caller may not write all keys that the lock names. The caller cannot resolve it, so the
-//! store does that with its own client (J10). Nor may such a caller decide the kind of an open cluster (T21).
+//! In Percolator, a client that meets a lock resolves it. That needs the right to write the lock's keys. A lock is
+//! *foreign* to a caller that may not write its key, its primary or one of its secondaries. For example, a user who may
+//! only read meets the lock of a crashed writer, and would be blocked for ever. So the store resolves foreign locks
+//! with its own client (J10).
+//!
+//! These callers also may not decide the kind (raw or transactional) of a new cluster whose kind is still *open* (T21).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -36,11 +40,11 @@ const NO_KIND: &str = "this new cluster has no data and no kind yet, and a read-
     write a first key with another certificate";
 const STOPPED: RequestError = RequestError::ServerIsBusy { reason: "the store stops" };
 const LOCKED: RequestError = RequestError::ServerIsBusy { reason: "a transaction has locked a key of the request" };
-/// A request without keys looks at so many locks at a time.
+/// A resolve or a rollback without keys lists the region's locks in pages of this size.
 const PAGE_LOCKS: u32 = 256;
 
 impl Evaluator {
-    /// Judges a request, and starts it. `deliver` gets its outcome once.
+    /// Authorizes a request, and starts it. `deliver` gets its outcome once.
     pub(super) fn call_for_user(
         self: &Arc<Self>,
         access: &Access,
@@ -50,7 +54,7 @@ impl Evaluator {
     ) {
         let is_open = self.store().kind() == ClusterKind::Open;
         let verdict = needs::judge(access, &mut request, conditions.is_from_tikv);
-        // After the rights: only a writer of the prefix learns of its quota.
+        // Check the quota after the rights, so that only a writer of the prefix learns of its quota.
         if verdict.is_ok()
             && let Some(outcome) = self.over_quota(&request, &conditions)
         {
@@ -67,7 +71,8 @@ impl Evaluator {
                 deliver(Err(error), None);
             }
             Ok(Way::Unfit) => deliver(Ok(Answer::Command(CommandResponse::default())), None),
-            // A store without transactions serves none of these requests.
+            // These two cases need a task. A store without transactions skips it, because it refuses the request
+            // anyway.
             Ok(way) if (is_open || way == Way::Keyless) && self.transactions.is_some() => {
                 let access = access.clone();
                 self.in_task(conditions.deadline, deliver, |evaluator, _| async move {
@@ -96,10 +101,11 @@ impl Evaluator {
         }
     }
 
-    /// Succeeds when the store knows a kind other than open.
+    /// Asks the coordinator for the cluster's kind, without deciding it. Fails if the kind is still open.
     pub(in crate::kv) async fn learn_kind(&self) -> Result<(), RequestError> {
         let (sender, receiver) = oneshot::channel();
-        // A raw read is the question that decides nothing. Its verdict does not count here.
+        // The check for a raw read fetches the kind and decides nothing. Whether a raw read would be allowed does not
+        // matter here.
         self.kind.check(Purpose::RawRead, Responder::new(move |verdict| drop(sender.send(verdict))));
         let verdict = receiver.await.unwrap_or(Err(STOPPED));
         if self.store().kind() != ClusterKind::Open {
@@ -108,7 +114,8 @@ impl Evaluator {
         verdict.and(Err(RequestError::Invalid { reason: NO_KIND.to_owned() }))
     }
 
-    /// Calls the layer as for root. Only an answer with a foreign lock needs a task.
+    /// Calls the MVCC layer as for root, and then handles the foreign locks in the answer. Only an answer with a
+    /// foreign lock needs a task.
     #[inline(always)]
     fn call_screened(
         self: &Arc<Self>,
@@ -141,7 +148,8 @@ impl Evaluator {
                 }
                 let snapshot = client.snapshot(Timestamp::ZERO);
                 let may_live = snapshot.lock_resolver().resolve_or_conflict(locks, never_wait).await.is_err();
-                // After "busy" the caller repeats its request.
+                // A write gets a conflict while the lock may live. In all other cases the caller gets "busy", and
+                // repeats its request.
                 match conflict {
                     Some(conflict) if may_live => Ok((conflict, None)),
                     _ => Err(LOCKED),
@@ -150,7 +158,7 @@ impl Evaluator {
         });
     }
 
-    /// Fits an answer to its caller. Returns the foreign locks that have blocked the request.
+    /// Removes from an answer what the caller may not see. Returns the foreign locks that have blocked the request.
     fn screen(self: &Arc<Self>, rights: &Rights, answer: &mut Answer) -> Vec<LockInfo> {
         let mut foreign = Vec::new();
         let mut meet = |lock: &LockInfo| foreign.extend(is_foreign(rights, lock).then(|| lock.clone()));
@@ -166,7 +174,7 @@ impl Evaluator {
             Answer::Changes(ChangesResponse { locks, .. }) | Answer::Poll(PollResponse { locks, .. }) => {
                 self.clear_for_watch(locks);
             }
-            // The transaction meets these locks again at its keys.
+            // These locks can be left out, because the transaction meets them again when it reads or writes their keys.
             Answer::RangeLock(claim) => claim.locks.retain(|lock| !is_foreign(rights, lock)),
             Answer::Waits(all) => all.waits.retain(|wait| rights.allows(Need::Read(Keys::One(&wait.key)))),
             other => errors_of_write(other).iter().filter_map(lock_in).for_each(meet),
@@ -174,8 +182,9 @@ impl Evaluator {
         foreign
     }
 
-    /// The answer to a watch is true with its locks, and does not wait for their end. The caller's own locks count too,
-    /// because a watch asks about no lock after a refusal.
+    /// Resolves the locks in the answer to a watch, in the background. The answer is correct with its locks, so it does
+    /// not wait for that. Locks that are not foreign are resolved too, because a watch that was refused once stops
+    /// checking any lock for a while.
     fn clear_for_watch(&self, locks: &[LockInfo]) {
         let Some(transactions) = &self.transactions else { return };
         let due = transactions.watched().take_due(locks, Timestamp::ZERO);
@@ -190,7 +199,8 @@ impl Evaluator {
         }
     }
 
-    /// The highest push of each transaction stays.
+    /// Adds the store's own pushes to the request of a watch. A *push* says that a transaction's `min_commit_ts` was
+    /// raised, so that the resolved ts can pass its locks. The highest push of each transaction is kept.
     fn add_own_pushes(&self, pushed: &mut Vec<Pushed>) {
         let own = self.transactions.as_ref().map(|transactions| transactions.watched().pushed());
         let Some(own) = own.filter(|own| !own.is_empty()) else { return };
@@ -202,7 +212,8 @@ impl Evaluator {
         pushed.truncate(MAX_PUSHED);
     }
 
-    /// Resolves or passes foreign locks, and reads again until none is in the way.
+    /// Resolves foreign locks, or pushes their transactions beyond the read's timestamp. Repeats the read until no
+    /// foreign lock blocks it.
     async fn read_past(
         self: &Arc<Self>,
         mut locks: Vec<LockInfo>,
@@ -227,7 +238,8 @@ impl Evaluator {
         }
     }
 
-    /// Serves a request without keys as requests with the keys of the region's locks that are not foreign (J9).
+    /// Serves a `ResolveLock` or a `PessimisticRollback` that names no keys. It lists the region's locks of the named
+    /// transactions, and sends the request with the keys of those that are not foreign (J9).
     async fn end_own_locks(self: &Arc<Self>, access: &Access, request: Request, conditions: Conditions) -> Outcome {
         let (starts, done): (BTreeSet<u64>, _) = match &request {
             Request::ResolveLock(resolve) => {
@@ -248,7 +260,7 @@ impl Evaluator {
                 unreachable!("an answer is of its request's kind")
             };
             let own = Vec::from_iter(page.locks.iter().filter(is_own).map(|it| it.key.clone()));
-            // Without keys the layer would end the foreign locks too.
+            // Never send an empty list of keys: the layer would then end the foreign locks too.
             if !own.is_empty() {
                 let mut part = request.clone();
                 if let Request::ResolveLock(ResolveLockRequest { keys, .. })
@@ -275,7 +287,8 @@ impl Evaluator {
         .await
     }
 
-    /// Runs work with the store's client. It counts against the store's bounds also while it waits.
+    /// Runs `work` in a task, with the store's own client. The task counts against the store's limit of requests, also
+    /// while it waits.
     fn in_task<F: Future<Output = Outcome> + Send + 'static>(
         self: &Arc<Self>,
         deadline: Instant,
@@ -314,12 +327,12 @@ fn lock_in(error: &KeyError) -> Option<&LockInfo> {
     error.locked.as_deref()
 }
 
-/// The graph of waits would not see a wait in the store's resolver (T16).
+/// Tells the store's resolver not to wait for any living lock. The deadlock detector would not see such a wait (T16).
 fn never_wait(_: &LockInfo) -> bool {
     false
 }
 
-/// The errors of a request that can end with a conflict.
+/// Returns the key errors in the answer to a request that can end with a write conflict. Other answers give none.
 fn errors_of_write(answer: &mut Answer) -> &mut [KeyError] {
     match answer {
         Answer::Prewrite(PrewriteResponse { errors, .. })
@@ -329,14 +342,15 @@ fn errors_of_write(answer: &mut Answer) -> &mut [KeyError] {
     }
 }
 
-/// The answer with conflicts in the place of its locks. `None` if its request knows no conflict.
+/// Replaces the locks in an answer by write conflicts. Returns `None` if the answer has no errors that can become
+/// conflicts.
 fn into_conflict(mut answer: Answer) -> Option<Answer> {
     let errors = errors_of_write(&mut answer);
     errors.iter_mut().for_each(mvcc::turn_into_conflict);
     (!errors.is_empty()).then_some(answer)
 }
 
-/// The timestamp and the context of a read that locks can block.
+/// Returns the timestamp and the context of a read that locks can block.
 fn snapshot_of(request: &mut Request) -> Option<(Timestamp, &mut Option<Context>)> {
     match request {
         Request::Get(get) => Some((Timestamp(get.version), &mut get.context)),
