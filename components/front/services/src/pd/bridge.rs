@@ -1,7 +1,9 @@
-//! The way from a call to the coordinator and back.
+//! Connects the gRPC handlers, which are futures, to the coordinator (PD), which answers by callbacks on its own
+//! thread.
 //!
-//! The coordinator answers by callbacks on the thread that steps it; each call waits for its own through a channel
-//! of one, so no thread of the runtime ever blocks. A client that went away drops its end, and the answer with it.
+//! Each call waits for its answer on a oneshot channel, so no thread of the runtime ever blocks. If the client has
+//! gone, the answer is dropped. The coordinator is *single* if it is a process of its own, and *hosted* if it runs
+//! inside the stores.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -20,15 +22,16 @@ use super::member::{Member, Members};
 use super::relay::Relay;
 use crate::activity::Activity;
 
-/// For a second after it has found a leader, TiKV's client for Rust looks for no other one, and spends all its tries at
+/// A refusal with "not leader" is delayed until this time after the last `GetMembers`. For a second after it has found
+/// a leader, TiKV's Rust client looks for no other one. An earlier refusal would make it use up all its retries at
 /// once.
 const SEARCH_PAUSE: Duration = Duration::from_millis(1200);
 
-/// What all services share; cheap to clone.
+/// The handle by which all PD services reach the coordinator. Cheap to clone.
 #[derive(Clone)]
 pub struct Bridge(Arc<BridgeState>);
 
-/// The process that serves.
+/// The process in which the services run: a single coordinator, or a store.
 pub(crate) enum Home {
     Single(Coordinator, Member),
     Store(Relay),
@@ -36,12 +39,12 @@ pub(crate) enum Home {
 
 struct BridgeState {
     home: Home,
-    /// A store gets its coordinator with its membership list.
+    /// The coordinator of this process. At a store it exists only once the store has the cluster's membership list.
     coordinator: OnceLock<Coordinator>,
     commands: CommandStreams,
     activity: OnceLock<Arc<Activity>>,
     env: CoordinatorEnv,
-    /// When a client may last have chosen this process as the leader.
+    /// The time of the last answer to `GetMembers`, after which a client may have chosen this process as the leader.
     named_at: Mutex<Option<Instant>>,
 }
 
@@ -49,12 +52,14 @@ impl Bridge {
     pub(crate) fn new(home: Home, env: CoordinatorEnv) -> Self {
         let (coordinator, commands, activity, named_at) = Default::default();
         let bridge = Self(Arc::new(BridgeState { home, coordinator, commands, activity, env, named_at }));
-        // The single coordinator gives commands before the first call.
+        // Connect the coordinator to the command streams now, because a single coordinator can give commands before the
+        // first call.
         drop(bridge.coordinator());
         bridge
     }
 
-    /// Has a store's services report slow requests for timestamps. Only the first call counts.
+    /// Makes the services of a store report slow requests for timestamps to its slow log. Only the first call has an
+    /// effect.
     pub fn report_to(&self, activity: &Arc<Activity>) {
         self.0.activity.get_or_init(|| Arc::clone(activity));
     }
@@ -63,7 +68,7 @@ impl Bridge {
         self.0.activity.get()
     }
 
-    /// The way to the leader, at a store.
+    /// Returns the forwarder to the coordinator's leader. Only a store has one.
     pub fn relay(&self) -> Option<&Relay> {
         match &self.0.home {
             Home::Single(..) => None,
@@ -75,7 +80,7 @@ impl Bridge {
         &self.0.commands
     }
 
-    /// The members of the coordinator, with this process as their leader.
+    /// Returns the members of the coordinator, with this process as their leader.
     pub fn members(&self) -> Result<Members, CoordinatorError> {
         self.note_search();
         match &self.0.home {
@@ -108,7 +113,7 @@ impl Bridge {
         &self.0.env.metrics
     }
 
-    /// The coordinator's log.
+    /// Returns the coordinator's logger.
     pub fn logger(&self) -> &Logger {
         &self.0.env.logger
     }
@@ -117,7 +122,7 @@ impl Bridge {
         self.0.env.clock.now()
     }
 
-    /// The time of day, in milliseconds since the Unix epoch.
+    /// Returns the time of day, in milliseconds since the Unix epoch.
     pub fn unix_ms(&self) -> u64 {
         self.0.env.wall_clock.unix_ms()
     }
@@ -135,19 +140,20 @@ impl Bridge {
         self.delay_refusal(told.await.unwrap_or(Err(CoordinatorError::Undetermined))).await
     }
 
-    /// Looks at the coordinator's state. `query` runs while the coordinator stands still: it copies its data, and
-    /// leaves conversions to afterwards.
+    /// Reads the coordinator's state. The coordinator does nothing else while `query` runs. So `query` should only copy
+    /// its data, and leave conversions to the caller.
     pub async fn query<T: Send + 'static>(
         &self,
         query: impl FnOnce(View<'_>) -> Result<T, CoordinatorError> + Send + 'static,
     ) -> Result<T, CoordinatorError> {
         let (tell, told) = oneshot::channel();
         self.coordinator()?.query(move |view| drop(tell.send(view.and_then(query))));
-        // A coordinator that is lost drops the question.
+        // A coordinator that has stopped drops the query without an answer.
         self.delay_refusal(told.await.unwrap_or(Err(CoordinatorError::NotLeader))).await
     }
 
-    /// A [`query`](Self::query) for what may be stale, such as a route (C5).
+    /// Works like [`query`](Self::query), but does not confirm the leadership. Use it for data that may be stale, such
+    /// as the location of a region (C5).
     pub(crate) async fn look_up<T: Send + 'static>(
         &self,
         query: impl FnOnce(View<'_>) -> Result<T, CoordinatorError> + Send + 'static,
@@ -157,7 +163,9 @@ impl Bridge {
         self.delay_refusal(told.await.unwrap_or(Err(CoordinatorError::NotLeader))).await
     }
 
-    /// Delays the refusal of a single coordinator that has just been sealed. A store forwards the request instead.
+    /// Delays "not leader" of a single coordinator until its clients are willing to look for another leader. This
+    /// matters when it has just been *sealed*: it has handed its state over to the stores. A store forwards the request
+    /// instead.
     async fn delay_refusal<T>(&self, outcome: Result<T, CoordinatorError>) -> Result<T, CoordinatorError> {
         if matches!(outcome, Err(CoordinatorError::NotLeader)) && self.relay().is_none() {
             self.let_clients_search().await;
@@ -173,7 +181,8 @@ impl Bridge {
         }
     }
 
-    /// Waits a short time for a report: a new leader of a hosted coordinator knows no region yet (C9).
+    /// Waits a short time until `is_known` holds. A new leader of a hosted coordinator knows no region until the
+    /// regions' heartbeats arrive (C9).
     pub async fn wait_for(&self, is_known: impl Fn(View<'_>) -> bool + Send + 'static) -> Result<(), CoordinatorError> {
         if self.relay().is_none() {
             return Ok(());
@@ -183,34 +192,34 @@ impl Bridge {
         told.await.unwrap_or(Err(CoordinatorError::NotLeader))
     }
 
-    /// Whether the coordinator of this process leads and serves.
+    /// Returns whether the coordinator of this process leads and serves.
     pub async fn serves(&self) -> bool {
         self.cluster().await.is_ok()
     }
 
-    /// The cluster, which only a coordinator that leads knows for sure.
+    /// Returns the cluster's id. Fails unless this coordinator leads.
     pub async fn cluster(&self) -> Result<ClusterId, CoordinatorError> {
         self.query(|view| Ok(view.cluster_id())).await
     }
 
-    /// What the cluster stores.
+    /// Returns the cluster's kind: raw, transactional or still open.
     pub async fn kind(&self) -> Result<ClusterKind, CoordinatorError> {
         self.query(|view| Ok(view.kind())).await
     }
 
-    /// The safe points, as sure as a timestamp (T17).
+    /// Returns the GC safe points. The read is linearizable, like that of a timestamp (T17).
     pub(crate) async fn safe_points(&self) -> Result<SafePoints, CoordinatorError> {
         self.ask(|reply| Request::SafePoints { reply }).await
     }
 
-    /// Counts a request until the measure is dropped.
+    /// Counts a request as in flight until the result is dropped.
     pub(crate) fn measure(&self, kind: CoordinatorRequest) -> Measure {
         self.metrics().in_flight[kind].inc();
         Measure { bridge: self.clone(), kind, begun: self.now() }
     }
 }
 
-/// A request that is being answered.
+/// The metrics of a request that is being answered. Dropping it records the duration.
 pub(crate) struct Measure {
     bridge: Bridge,
     kind: CoordinatorRequest,

@@ -1,4 +1,4 @@
-//! What every unary call has in common: whose cluster it is meant for, the header of its answer, and its metrics.
+//! The steps that all unary PD calls share: the check of the cluster id, the header of the answer, and the metrics.
 
 use observe::metrics::coordinator::CoordinatorRequest;
 use proto::pdpb::*;
@@ -11,7 +11,8 @@ use super::refusal::Refusal;
 
 /// A request with a header.
 pub(super) trait RequestMessage: Send + 'static {
-    /// The cluster that it is meant for, zero when it does not say; `None` for one that need not say.
+    /// Returns the cluster id in the request's header, or zero if it is missing. Returns `None` for a request that need
+    /// not name its cluster.
     fn cluster(&self) -> Option<u64> {
         None
     }
@@ -83,12 +84,12 @@ pub(super) fn check_cluster_id(asked: u64, cluster: ClusterId) -> Result<(), Sta
     )))
 }
 
-/// The header of an answer. On success it holds no error at all.
+/// Builds the header of an answer. After a success it has no error at all, not even "OK".
 pub(super) fn header(cluster: ClusterId, error: Option<pdpb::Error>) -> ResponseHeader {
     ResponseHeader { cluster_id: cluster.0, error }
 }
 
-/// The answer to a request that was handled, or the end of the call.
+/// Builds the answer for an outcome. A refusal goes into the answer's header, or fails the call.
 pub(super) fn answer<A: Answered>(cluster: ClusterId, outcome: Result<A, Refusal>) -> Result<A, Status> {
     let (mut answer, error) = match outcome {
         Ok(answer) => (answer, None),
@@ -100,8 +101,8 @@ pub(super) fn answer<A: Answered>(cluster: ClusterId, outcome: Result<A, Refusal
 }
 
 impl Bridge {
-    /// Answers a unary call: checks that the coordinator leads the cluster that is meant, and lets `handle` do the
-    /// rest.
+    /// Answers a unary call. Checks that this coordinator serves, and that the request is for its cluster. `handle`
+    /// does the rest.
     pub(super) async fn call<Q, A, F>(
         &self,
         kind: CoordinatorRequest,
@@ -122,7 +123,7 @@ impl Bridge {
     }
 
     async fn admit(&self, request: &impl RequestMessage) -> Result<ClusterId, Status> {
-        // The id never changes, so a deposed leader knows it too.
+        // The cluster's id never changes, so this read need not confirm the leadership.
         let cluster =
             self.look_up(|view| Ok(view.cluster_id())).await.map_err(|error| super::refusal::status(&error))?;
         check_cluster(request, cluster)?;

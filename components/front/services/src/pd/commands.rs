@@ -1,4 +1,5 @@
-//! Which heartbeat stream belongs to which store, so that commands find their way.
+//! Sends the coordinator's commands (operator steps) to the stores. As in PD, a command travels on the store's region
+//! heartbeat stream. So this file tracks which stream belongs to which store.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use proto::pdpb::RegionHeartbeatResponse;
 use tokio::sync::mpsc;
 use types::StoreId;
 
-/// Most commands that wait for one store to read them.
+/// At most this many commands wait for one store to read them.
 pub const COMMANDS_CAPACITY: usize = 1024;
 
 /// Why a command was not sent. It is lost: the coordinator gives a new one once the region reports again.
@@ -31,7 +32,7 @@ pub enum CommandError {
     },
 }
 
-/// The open heartbeat streams by store; clones are the same.
+/// The open heartbeat streams, by store. Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub struct CommandStreams(Arc<Mutex<Open>>);
 
@@ -61,12 +62,12 @@ impl CommandStreams {
         })
     }
 
-    /// The stores that have a stream.
+    /// Returns the stores that have an open stream.
     pub fn stores(&self) -> Vec<StoreId> {
         self.0.lock().streams.keys().copied().collect()
     }
 
-    /// A place for a new stream, which belongs to no store yet.
+    /// Creates the queue of commands for a new stream, which belongs to no store yet.
     pub(super) fn open(&self) -> (Binding, mpsc::Receiver<RegionHeartbeatResponse>) {
         let (commands, receiver) = mpsc::channel(COMMANDS_CAPACITY);
         let mut open = self.0.lock();
@@ -77,15 +78,15 @@ impl CommandStreams {
 }
 
 impl CommandSink for CommandStreams {
-    /// To the store of the region's leader. Where that is not connected or does not read, the command is lost: it is
-    /// given again when the region reports.
+    /// Sends a command to the store of the region's leader. If that store is not connected or does not read, the
+    /// command is lost. The coordinator gives it again at the region's next heartbeat.
     fn command(&self, command: RegionCommand) {
         let store = command.leader.store_id;
         let _ = self.send(store, convert::region_command(command));
     }
 }
 
-/// A stream's place among the open ones, given up when it is dropped.
+/// Links a stream to its store. Dropping it removes the stream from the open ones.
 #[derive(Debug)]
 pub(super) struct Binding {
     streams: CommandStreams,
@@ -94,8 +95,8 @@ pub(super) struct Binding {
 }
 
 impl Binding {
-    /// The stream belongs to a store: it brought a report of one of its leaders. An older stream of the store, whose
-    /// end was not noticed, gets no more commands.
+    /// Records that the stream belongs to `store`, because it has brought a heartbeat of a leader there. An older
+    /// stream of that store, whose end was not noticed, gets no more commands.
     pub(super) fn bind(&mut self, store: StoreId) {
         if self.store != Some(store) {
             self.unbind();

@@ -1,4 +1,5 @@
-//! Small services that TiKV's clients ask at their start.
+//! Small services that TiKV's clients call at their start. PD has them because it has keyspaces and embeds etcd. Here
+//! they give only the few answers that those clients need.
 
 use bytes::Bytes;
 use metadata::View;
@@ -21,24 +22,25 @@ use super::call::check_cluster_id;
 use super::member::Member;
 use super::refusal::{Refusal, status};
 
-/// The one keyspace that there is, and its id.
+/// The name and the id of the only keyspace.
 const DEFAULT_KEYSPACE: (&str, u32) = ("DEFAULT", 0);
 
-/// Where transactional clients look for the safe point: transactions that began before it must not read.
+/// The etcd key at which transactional clients look for the GC safe point. A transaction that began before that point
+/// must not read.
 const SAFE_POINT_KEY: &[u8] = b"/tidb/store/gcworker/saved_safe_point";
 
-/// Each key that TiKV's clients read has one of these parts; client-go may put a prefix before it. An empty answer for
-/// any other key would show an empty, healthy etcd.
+/// Each etcd key that TiKV's clients read contains one of these parts; client-go may put a prefix before it. A read of
+/// any other key is refused. An empty answer would make this port look like an empty, healthy etcd.
 const CLIENTS_KEYS: [&[u8]; 3] = [b"/tidb/", b"/tiflash/", b"/client/"];
 
-/// There is one revision of everything: clients that compare revisions never see one go back.
+/// Every answer has this revision, so a client that compares revisions never sees one go back.
 const REVISION: i64 = 1;
 
-/// The answer to a client of etcd at this port.
+/// The error text for a real etcd client that has connected to this port.
 pub const NO_ETCD: &str = "this is Raftyard's port for TiKV's clients, which holds no keys of etcd: \
     start the servers with --etcd-addr, and connect to that address";
 
-/// Keyspaces by name.
+/// The service that looks keyspaces up by name.
 pub(super) struct KeyspaceService(pub(super) Bridge);
 
 #[tonic::async_trait]
@@ -66,7 +68,7 @@ async fn load_keyspace(_: Bridge, request: LoadKeyspaceRequest) -> Result<LoadKe
     Ok(LoadKeyspaceResponse { keyspace: Some(keyspace), ..Default::default() })
 }
 
-/// The coordinator's key-value store, in which nothing is kept.
+/// PD's key-value store for metadata. Here it is always empty.
 pub(super) struct MetaStorageService(pub(super) Bridge);
 
 #[tonic::async_trait]
@@ -86,7 +88,7 @@ impl MetaStorage for MetaStorageService {
     }
 }
 
-/// Two calls of etcd.
+/// Serves the two calls of etcd that TiKV's clients make: `Range` and `MemberList`.
 pub(super) struct EtcdService(pub(super) Bridge);
 
 impl EtcdService {
@@ -100,7 +102,8 @@ impl EtcdService {
     }
 }
 
-/// Whether a range of etcd's holds the safe point's key: no end means this key alone, a zero byte no upper bound.
+/// Returns whether an etcd range includes the key of the safe point. An empty `range_end` means only `key`, and a zero
+/// byte means no upper bound.
 fn holds_safe_point(range: &RangeRequest) -> bool {
     match &range.range_end[..] {
         [] => range.key == SAFE_POINT_KEY,
@@ -124,7 +127,7 @@ impl Kv for EtcdService {
             self.0.query(move |view| Ok((service.header(&view), safe_point))).await
         };
         let (header, safe_point) = look.await.inspect_err(|_| measure.failed()).map_err(|error| status(&error))?;
-        // As in etcd, what was never set is not there.
+        // A safe point of zero was never set, so its key does not exist.
         let kvs: Vec<KeyValue> = (asked && safe_point > 0).then(|| key_value(safe_point)).into_iter().collect();
         Ok(Response::new(RangeResponse { header: Some(header), count: kvs.len() as i64, kvs, more: false }))
     }

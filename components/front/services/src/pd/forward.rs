@@ -1,7 +1,8 @@
-//! Forwards calls, HTTP requests and the messages of streams to the leader of the hosted coordinator (C9).
+//! Forwards gRPC calls, HTTP requests and the messages of streams to the coordinator's leader. This is needed when the
+//! coordinator (PD) is *hosted* inside the stores, and clients may ask any of them (C9).
 //!
-//! A call travels as bytes, so each service is forwarded without code of its own. A stream of a client outlives
-//! leaders, so each of its messages travels alone.
+//! A call is forwarded as bytes, so no service needs code of its own for that. A client's stream can outlive several
+//! leaders, so each of its messages is forwarded separately.
 
 use std::error::Error;
 
@@ -29,14 +30,14 @@ use super::wrong_kind::TRANSACTIONAL;
 use crate::access::{CALLER, FORWARDED, caller_header};
 use crate::failure::failure;
 
-/// Marks the answer of a server that has not begun a forwarded request.
+/// This header marks the answer of a server that has not begun a forwarded request. Sending the request again is safe.
 const DECLINED: &str = "raftyard-declined";
-/// The bytes before a message of gRPC.
+/// The size of the flag and the length that precede a gRPC message.
 const FRAME_HEADER_BYTES: usize = 5;
-/// The names of the calls that change nothing begin with these words.
+/// A call whose name begins with one of these words changes nothing, and so may be sent again after a lost answer.
 const READS: [&str; 7] = ["Get", "Is", "Scan", "BatchScan", "Load", "Range", "MemberList"];
 
-/// Has the leader answer a request. `next` answers at this server.
+/// The middleware that has the coordinator's leader answer a request. `next` answers at this server.
 pub async fn request(State(bridge): State<Bridge>, request: Request, next: Next) -> Response {
     let Some(relay) = bridge.relay() else { return next.run(request).await };
     let (head, body) = request.into_parts();
@@ -57,7 +58,7 @@ pub async fn request(State(bridge): State<Bridge>, request: Request, next: Next)
     };
     match head.uri.path() {
         "/pdpb.PD/Tso" | "/pdpb.PD/QueryRegion" | "/pdpb.PD/ReportBuckets" => {}
-        // A store must know which leader gives its orders (C12).
+        // This stream is never forwarded, because a store must know which leader gives it commands (C12).
         "/pdpb.PD/RegionHeartbeat" => relay.wait_for_own(&|| Box::pin(bridge.serves())).await,
         _ if sender.is_none() => return call(&bridge, relay, cluster, &head, body, next).await,
         _ if !bridge.serves().await => return decline(&head),
@@ -102,7 +103,8 @@ async fn send(mut channel: Channel, cluster: ClusterId, head: &Parts, body: Byte
     let mut request = Request::new(tonic::body::Body::new(Body::from(body)));
     (*request.method_mut(), *request.uri_mut()) = (head.method.clone(), head.uri.clone());
     *request.version_mut() = Version::HTTP_2;
-    // The guard of this port has judged a browser's headers. The leader's port has other names.
+    // Forward only these headers. This port has already checked a browser's `Host` and `Origin`, and the leader's port
+    // would refuse them because it has other names.
     for (name, value) in &head.headers {
         if [CONTENT_TYPE, TE].contains(name) || name.as_str().starts_with("grpc-") || name == TRANSACTIONAL {
             request.headers_mut().append(name, value.clone());
@@ -122,12 +124,13 @@ fn miss(error: &(dyn Error + 'static)) -> Miss {
     if net::grpc::dial_error(error).is_some() { Miss::Unreachable } else { Miss::Lost }
 }
 
-/// A stream with one message.
+/// A streaming request with exactly one message.
 pub(super) type Single<Q> = tonic::Request<Iter<std::iter::Once<Q>>>;
-/// The answers to it.
+/// The future of the answers to such a request.
 pub(super) type Answers<A> = BoxFuture<'static, Result<tonic::Response<Streaming<A>>, Status>>;
 
-/// A client's stream whose messages change nothing, and have one answer each.
+/// Forwards the messages of a client's stream, such as `Tso`. Each message must be safe to repeat, and have exactly one
+/// answer.
 pub(super) struct Conversation {
     pub(super) bridge: Bridge,
     pub(super) cluster: ClusterId,
@@ -136,7 +139,7 @@ pub(super) struct Conversation {
 }
 
 impl Conversation {
-    /// Begins at the single coordinator only while it serves, and at a store at any time.
+    /// Accepts a new stream. A single coordinator does so only while it serves, and a store at any time.
     pub(super) async fn begin(
         bridge: &Bridge,
         headers: &tonic::metadata::MetadataMap,
@@ -154,8 +157,8 @@ impl Conversation {
         })
     }
 
-    /// Answers a message: by `here` if the coordinator of this server serves, or else by the call `there` at the
-    /// leader.
+    /// Answers a message. It calls `here` if the coordinator of this server serves. Otherwise it sends the message to
+    /// the leader by `there`.
     pub(super) async fn answer<Q, A, F>(
         &self,
         message: &Q,
@@ -187,7 +190,7 @@ impl Conversation {
                 }
             })
         };
-        // In a box, because every timestamp would otherwise carry this large future.
+        // Box this large future. Otherwise it would be a part of the future of every request for timestamps.
         Box::pin(relay.pass(true, &attempt)).await?
     }
 

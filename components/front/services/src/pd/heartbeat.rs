@@ -1,10 +1,13 @@
-//! The stream on which a store reports the regions that it leads, and gets its commands.
+//! The stream `RegionHeartbeat`, on which a store reports the regions that it leads, and gets the coordinator's
+//! commands (operator steps).
 //!
-//! A report that was taken over is answered by the command for its region, if there is one. Commands come between
-//! reports too; one that the region has outrun meanwhile is dropped. A report that is stale or makes no sense is
-//! answered by an error in the header that names the region, its epoch and the peer that reported it; the stream stays
-//! open, for the store's other regions are none the worse. A store that is not known, another cluster and a coordinator
-//! that does not lead end the stream: the store has to begin anew.
+//! An accepted report is answered with the command for its region, if there is one. Commands are also sent between
+//! reports. Such a command is dropped if the region's epoch or leader has changed since it was given.
+//!
+//! A stale or invalid report is answered with an error in the header. That answer names the region, its epoch and the
+//! reporting peer. The stream stays open, because the store's other regions are not affected. The stream ends if the
+//! store is unknown, if it belongs to another cluster, or if this coordinator does not lead. The store must then open a
+//! new one.
 
 use std::time::Duration;
 
@@ -25,7 +28,7 @@ use super::commands::Binding;
 use super::exchange::Exchange;
 use super::refusal::{Refusal, status};
 
-/// How often a stream carries an answer without a command, so that both ends notice when the other is gone.
+/// A stream carries an answer without a command at this interval, so that each end notices when the other is gone.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// One store's stream.
@@ -55,7 +58,7 @@ impl HeartbeatExchange {
         pdpb::RegionHeartbeatResponse { header: Some(header(self.cluster, None)), ..command }
     }
 
-    /// Takes a report, and may return a command or an error for the store.
+    /// Passes a report to the coordinator. Returns the command or the error for the store, if there is one.
     async fn take(
         &mut self,
         report: pdpb::RegionHeartbeatRequest,
@@ -92,7 +95,7 @@ impl HeartbeatExchange {
     }
 }
 
-/// Whether the region is still as it was when the command was given.
+/// Returns whether the region still has the epoch and the leader for which the command was given.
 async fn is_current(bridge: &Bridge, command: &pdpb::RegionHeartbeatResponse) -> bool {
     let region = RegionId(command.region_id);
     let epoch = command.region_epoch;
@@ -110,7 +113,7 @@ impl Exchange for HeartbeatExchange {
 
     async fn next(&mut self) -> Result<Option<pdpb::RegionHeartbeatResponse>, Status> {
         loop {
-            // Each of the three loses nothing when another one is quicker.
+            // All three futures are safe to cancel, so nothing is lost when another one completes first.
             tokio::select! {
                 Some(command) = self.commands.recv() => {
                     if is_current(&self.bridge, &command).await {

@@ -1,5 +1,9 @@
-//! Our own calls of stores: for their birth (D14), the kind of their cluster (T21), the history point (E15),
-//! and the role (M8).
+//! The service `raftyard.coordinator.Coordinator`, with the calls that PD's protocol lacks:
+//!
+//! - `GetLayout` and `ConfirmBootstrap` give a new store its first regions, the *layout* (D14).
+//! - `DecideKind` decides whether the cluster is raw or transactional (T21).
+//! - `AdvanceHistory` moves the GC safe point of the etcd port's keys (E15).
+//! - `ChangeRole` makes the cluster a standby or a primary (M8).
 
 use metadata::{Change, LayoutAnswer};
 use observe::metrics::coordinator::CoordinatorRequest;
@@ -19,7 +23,7 @@ use super::call::check_cluster_id;
 use super::refusal::status;
 use crate::access::{Access, denied};
 
-/// The service that hands the first regions out.
+/// Serves `raftyard.coordinator.Coordinator`.
 pub(super) struct LayoutService(pub(super) Bridge);
 
 impl LayoutService {
@@ -58,7 +62,7 @@ impl LayoutService {
 
     async fn decide(&self, request: DecideKindRequest) -> Result<DecideKindResponse, Status> {
         self.check_cluster(request.cluster_id).await?;
-        // A decision is for life, so an empty field must not stand for raw here.
+        // The kind can never be changed. So an empty field is an error here, and does not default to raw.
         let wish = ClusterKind::from_name(&request.wish);
         let wish = wish.ok_or_else(|| Status::invalid_argument("the wish must be raw, txn or open"))?;
         let kind = self.0.ask(|reply| Change::DecideKind { wish, reply }).await.map_err(|error| status(&error))?;
@@ -87,7 +91,8 @@ impl LayoutService {
 #[tonic::async_trait]
 impl Coordinator for LayoutService {
     async fn get_layout(&self, request: Request<GetLayoutRequest>) -> Result<Response<GetLayoutResponse>, Status> {
-        // The call ties a new store to a disk (D14). A client names no cluster, and only learns that the call exists.
+        // This call binds a new store's id to its disk (D14), so it needs root. A client sends it without a cluster id,
+        // only to learn whether the call exists.
         if request.get_ref().cluster_id != 0 {
             Access::of(request.extensions()).judge(Need::Root).map_err(denied)?;
         }

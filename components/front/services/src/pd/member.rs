@@ -1,4 +1,4 @@
-//! The members of the coordinator, as clients know them.
+//! Describes the members of the coordinator (PD), for the answers to `GetMembers` and to etcd's `MemberList`.
 
 use std::num::NonZeroU64;
 
@@ -11,13 +11,13 @@ use super::relay::Relay;
 /// What is wrong with the description of a member.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MemberError {
-    /// Clients of etcd's protocol leave members without a name out.
+    /// The name is empty. etcd's clients ignore members without a name.
     #[error("the coordinator's member has no name: give it one")]
     NoName,
-    /// Clients dial the URL as it stands.
+    /// The URL has another form than clients can dial. They use it unchanged.
     #[error("client URL {url:?} of the coordinator must be http://host:port or https://host:port")]
     ClientUrl {
-        /// What was given.
+        /// The URL that was given.
         url: String,
     },
 }
@@ -31,7 +31,8 @@ pub struct Member {
 }
 
 impl Member {
-    /// A member. Clients take the id 0 for "no leader", and dial `client_url`, which is `http://host:port`.
+    /// Creates a member. Its id is not 0, which clients take for "no leader". Clients dial `client_url`, which has the
+    /// form `http://host:port`.
     ///
     /// # Errors
     /// [`MemberError`].
@@ -49,12 +50,12 @@ impl Member {
         Ok(Self { id, name: name.to_owned(), client_url: client_url.to_owned() })
     }
 
-    /// Its id.
+    /// Returns the member's id.
     pub fn id(&self) -> u64 {
         self.id.get()
     }
 
-    /// The member in the protocol of PD.
+    /// Returns the member as a message of PD's protocol.
     pub fn to_pd(&self) -> pdpb::Member {
         pdpb::Member {
             name: self.name.clone(),
@@ -82,7 +83,7 @@ pub struct Members {
     /// The member that leads.
     pub leader: Member,
     pub(crate) followers: Vec<Member>,
-    /// The URLs of the seeds.
+    /// The URLs of the *seeds*, which are the addresses in `--join`.
     seeds: Vec<String>,
 }
 
@@ -91,7 +92,8 @@ impl Members {
         Self { leader, followers: Vec::new(), seeds: Vec::new() }
     }
 
-    /// The voters of the system region, with this store as their leader.
+    /// Returns the members of a coordinator that runs inside the stores. They are the voters of the system region, with
+    /// this store as their leader.
     pub(crate) fn of_store(Relay { hosted, security, seeds, .. }: &Relay) -> Option<Self> {
         let url = |address: &str| format!("{}://{address}", if security.is_encrypted() { "https" } else { "http" });
         let member = |store: StoreId| {
@@ -104,12 +106,13 @@ impl Members {
         Some(Self { leader: member(own)?, followers, seeds: seeds.iter().map(|seed| url(seed)).collect() })
     }
 
-    /// The leader first.
+    /// Returns all members, the leader first.
     pub fn all(&self) -> impl Iterator<Item = &Member> {
         std::iter::once(&self.leader).chain(&self.followers)
     }
 
-    /// Clients forget their first addresses, and keep only these. With the seeds they find a cluster whose voters have
+    /// Returns the members as messages of PD's protocol, with the seeds as further URLs of the leader. Clients forget
+    /// their configured addresses, and keep only these URLs. With the seeds they still find a cluster whose voters have
     /// all changed (C9).
     pub(crate) fn to_pd(&self) -> Vec<pdpb::Member> {
         let mut members: Vec<_> = self.all().map(Member::to_pd).collect();

@@ -1,4 +1,5 @@
-//! What may be done with regions: ids for splits, splits and scattering on demand, and how operators stand.
+//! The PD calls that change regions: ids for splits, splitting and scattering on request, and the status of an
+//! operator.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,24 +19,24 @@ use super::bridge::Bridge;
 use super::refusal::Refusal;
 use super::stores::check_bootstrapped;
 
-/// Most keys of one call; each may cost an operator.
+/// One call may split at no more than this many keys, because each may need an operator.
 pub(super) const MAX_SPLIT_KEYS: usize = 4096;
 
-/// How long a command waits for the report that a region's members have caught up, and how often it looks. Stores check
-/// four times a second.
+/// An administrator's command waits at most `NEXT_REPORT_TIMEOUT` for the heartbeat that says that a region's peers
+/// have caught up. It retries after each `NEXT_REPORT_PAUSE`. Stores check for such a change four times a second.
 const NEXT_REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 const NEXT_REPORT_PAUSE: Duration = Duration::from_millis(50);
 
-/// Most regions of one call.
+/// One call scatters at most this many regions.
 pub const MAX_SCATTERED: usize = 16 << 10;
 
 /// How long a call waits for its splits. Clients wait about as long.
 const SPLIT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// How often it looks whether they are done.
+/// A call checks at this interval whether its splits are done.
 const SPLIT_POLL: Duration = Duration::from_millis(50);
 
-/// What clients look for when they wait for scattering.
+/// The name of the operator that clients look for when they wait for scattering.
 const SCATTER: &str = "scatter-region";
 
 async fn ask_ids(bridge: &Bridge, region: Option<metapb::Region>, count: u32) -> Result<Vec<NewRegionIds>, Refusal> {
@@ -53,14 +54,14 @@ pub(super) async fn ask_batch_split(
     Ok(AskBatchSplitResponse { ids: ids.into_iter().map(SplitId::from).collect(), ..Default::default() })
 }
 
-/// The older form, for one new region.
+/// Serves the older form of `AskBatchSplit`, which asks for the ids of one new region.
 pub(super) async fn ask_split(bridge: Bridge, request: AskSplitRequest) -> Result<AskSplitResponse, Refusal> {
     let ids = ask_ids(&bridge, request.region, 1).await?;
     let SplitId { new_region_id, new_peer_ids } = ids.into_iter().map(SplitId::from).next().unwrap_or_default();
     Ok(AskSplitResponse { new_region_id, new_peer_ids, ..Default::default() })
 }
 
-/// Splits are learnt from heartbeats alone; the report is for the log.
+/// Only logs the report. The coordinator learns of splits from region heartbeats.
 pub(super) async fn report_batch_split(
     bridge: Bridge,
     request: ReportBatchSplitRequest,
@@ -70,7 +71,7 @@ pub(super) async fn report_batch_split(
     Ok(ReportBatchSplitResponse::default())
 }
 
-/// The older form.
+/// Serves the older form of `ReportBatchSplit`, which has two regions.
 pub(super) async fn report_split(bridge: Bridge, request: ReportSplitRequest) -> Result<ReportSplitResponse, Refusal> {
     check_bootstrapped(&bridge).await?;
     log_split(&bridge, request.left.iter().chain(&request.right));
@@ -110,7 +111,7 @@ fn percentage(part: usize, whole: usize) -> u64 {
     (part * 100).checked_div(whole).map_or(100, |percent| percent as u64)
 }
 
-/// How far splitting came.
+/// The result of a request for splits, which may be incomplete.
 pub(super) struct SplitDone {
     asked: usize,
     /// The regions that begin at keys that were asked for.
@@ -134,7 +135,7 @@ async fn split_at(bridge: &Bridge, keys: Vec<Bytes>) -> Result<SplitDone, Refusa
     let keys: BTreeSet<Bytes> = keys.iter().map(detached).collect();
     let end = Instant::now() + SPLIT_TIMEOUT;
     loop {
-        // All of them each time: a region that began at one key may begin at the next after a split.
+        // Look all keys up each time. A region that began at one key may begin at another one after a split.
         let found = begins_at(bridge, keys.clone()).await?;
         if found.begun.len() == keys.len() || Instant::now() >= end {
             return Ok(SplitDone { asked: keys.len(), regions: found.begun });
@@ -142,7 +143,8 @@ async fn split_at(bridge: &Bridge, keys: Vec<Bytes>) -> Result<SplitDone, Refusa
         for (region, keys) in found.inside {
             let admin_request = AdminRequest::Split { policy: SplitPolicy::Keys(keys) };
             match submit(bridge, region, admin_request).await {
-                // One that is under way, of this call or another's, or that a limit keeps back: look again.
+                // Try again in the next round if another operator is running on the region, whichever call has started
+                // it, or if a limit holds the split back.
                 Ok(()) => {}
                 Err(CoordinatorError::Placement(refused))
                     if refused.is_retryable() || matches!(refused, PlacementError::SplitKeys { .. }) => {}
@@ -153,9 +155,9 @@ async fn split_at(bridge: &Bridge, keys: Vec<Bytes>) -> Result<SplitDone, Refusa
     }
 }
 
-/// `submit` for a person's command, which may follow a transfer at once. A new leader reports before its followers
-/// have answered, so they count as pending until its next report. A refusal for their health is final only after that
-/// report.
+/// Submits an administrator's command, and retries for a short time while the region has pending peers. The command may
+/// come right after a transfer of leadership. A new leader sends its first heartbeat before its followers have
+/// answered, so they count as pending until its next one. Only then is a refusal for their health final.
 pub async fn submit_with_retry(
     bridge: &Bridge,
     region: RegionId,
@@ -163,7 +165,8 @@ pub async fn submit_with_retry(
 ) -> Result<(), CoordinatorError> {
     let deadline = Instant::now() + NEXT_REPORT_TIMEOUT;
     loop {
-        // Before the attempt: the report may come right after a refusal.
+        // Check before the attempt. After it, the next heartbeat may already have cleared the peers that caused the
+        // refusal.
         let has_pending =
             move |view: View<'_>| Ok(view.region(region).is_some_and(|info| !info.report.pending_peers.is_empty()));
         let may_wait = bridge.query(has_pending).await? && Instant::now() < deadline;
@@ -179,7 +182,8 @@ pub async fn submit_with_retry(
 }
 
 async fn submit(bridge: &Bridge, region: RegionId, admin_request: AdminRequest) -> Result<(), CoordinatorError> {
-    // Before the operator: the coordinator takes plain borders only in a cluster that is raw (T21).
+    // A split key that is not encoded makes an undecided cluster raw. Decide that first, because the coordinator
+    // accepts such a border only in a raw cluster (T21).
     if let AdminRequest::Split { policy: SplitPolicy::Keys(keys) } = &admin_request
         && keys.iter().any(|key| is_plain(key))
     {
@@ -189,11 +193,11 @@ async fn submit(bridge: &Bridge, region: RegionId, admin_request: AdminRequest) 
     bridge.ask(|reply| Request::Admin { region, admin_request, reply }).await.map(drop)
 }
 
-/// Where keys lie.
+/// The split keys, sorted by whether a region already begins at them.
 struct Found {
-    /// Regions that begin at one of them.
+    /// The regions that begin at one of the keys.
     begun: BTreeSet<RegionId>,
-    /// The others, by the region that holds them, ascending; those apart that are in no known region.
+    /// The other keys in ascending order, by the region that holds them. Keys in no known region are left out.
     inside: BTreeMap<RegionId, Vec<Bytes>>,
 }
 
@@ -213,7 +217,7 @@ async fn begins_at(bridge: &Bridge, keys: BTreeSet<Bytes>) -> Result<Found, Coor
     bridge.query(query).await
 }
 
-/// Scatters regions, and says which could not be. What is spread already is a success.
+/// Scatters regions, and returns those that could not be scattered. A region that needs no move counts as a success.
 pub async fn scatter_all(
     bridge: &Bridge,
     regions: &[RegionId],
@@ -230,7 +234,7 @@ pub async fn scatter_all(
     Ok(failed)
 }
 
-/// Longest name of a group of regions, in bytes.
+/// The longest name of a scatter group, in bytes.
 pub const MAX_GROUP_BYTES: usize = 1024;
 
 pub(super) async fn scatter(bridge: Bridge, request: ScatterRegionRequest) -> Result<ScatterRegionResponse, Refusal> {
@@ -245,7 +249,7 @@ pub(super) async fn scatter(bridge: Bridge, request: ScatterRegionRequest) -> Re
     let regions: Vec<RegionId> = asked.into_iter().map(RegionId).collect();
     let failed = scatter_all(&bridge, &regions, &request.group).await?;
     if let ([region], [_]) = (&regions[..], &failed[..]) {
-        // A single one is refused with its reason.
+        // If the only region has failed, submit it again, so that the client gets the reason as the error.
         submit(&bridge, *region, AdminRequest::Scatter { group: request.group }).await?;
     }
     Ok(ScatterRegionResponse {
@@ -255,7 +259,7 @@ pub(super) async fn scatter(bridge: Bridge, request: ScatterRegionRequest) -> Re
     })
 }
 
-/// The kind of an operator, in the words that clients know.
+/// Returns the kind of an operator, in the words that PD's clients know.
 pub fn kind(operator: &Operator) -> String {
     let has = |wanted: fn(&Step) -> bool| operator.steps().any(wanted);
     let words = [
@@ -269,7 +273,7 @@ pub fn kind(operator: &Operator) -> String {
     words.into_iter().filter_map(|(is_so, word)| is_so.then_some(word)).collect::<Vec<_>>().join(",")
 }
 
-/// The end of an operator, as PD names it.
+/// Converts the way in which an operator has ended into PD's status.
 pub fn ending(ending: &Ending) -> OperatorStatus {
     match ending {
         Ending::Finished => OperatorStatus::Success,

@@ -1,4 +1,4 @@
-//! `pdpb.PD`: which call goes where.
+//! Implements the gRPC service `pdpb.PD`. The table at the end maps each unary call to its handler.
 
 use metadata::contract::safe_point::COLLECTOR;
 use observe::metrics::coordinator::CoordinatorRequest;
@@ -58,7 +58,8 @@ macro_rules! pd {
             }
 
             async fn get_members(&self, request: Request<GetMembersRequest>) -> Result<Response<GetMembersResponse>, Status> {
-                // Idle clients know only this address.
+                // The coordinator has moved from this process into the stores. Idle clients know only this address, so
+                // tell them the new members.
                 if let Some(successor) = (self.successor)() {
                     let members = successor.get_members().await;
                     self.bridge.note_search();
@@ -76,7 +77,7 @@ macro_rules! pd {
                 &self,
                 request: Request<UpdateServiceGcSafePointRequest>,
             ) -> Result<Response<UpdateServiceGcSafePointResponse>, Status> {
-                // This name holds nothing back: it moves the safe point.
+                // The service `gc_worker` does not hold GC back, but advances the safe point. So it needs root.
                 if request.get_ref().service_id == COLLECTOR {
                     Access::of(request.extensions()).judge(Need::Root).map_err(denied)?;
                 }

@@ -1,7 +1,8 @@
-//! How an error of the coordinator is answered.
+//! Converts an error of the coordinator into the form that PD's clients expect.
 //!
-//! An error in the header is final for the request: clients hand it to their callers. A failed call makes them look for
-//! another member and try again. So what may succeed elsewhere or later fails the call, and the rest is in the header.
+//! An error in the answer's header is final: clients return it to their callers. A failed gRPC call makes them look for
+//! another member and retry. So an error that may go away elsewhere or later fails the call, and all other errors go
+//! into the header.
 
 use coordinator::api::errors::{ErrorClass, classify, header_type};
 use metadata::CoordinatorError;
@@ -10,10 +11,10 @@ use proto::pdpb;
 use proto::pdpb::ErrorType;
 use tonic::{Code, Status};
 
-/// Why a call has no proper answer.
+/// An error, together with the way in which the client gets it.
 #[derive(Clone, Debug)]
 pub(super) enum Refusal {
-    /// Said in the answer's header.
+    /// The error goes into the answer's header.
     Header(pdpb::Error),
     /// The call fails.
     Call(Status),
@@ -24,7 +25,7 @@ impl Refusal {
         Self::Header(pdpb::Error { r#type: kind.into(), message: message.to_string() })
     }
 
-    /// A field of the request is missing or makes no sense.
+    /// Returns the refusal for a request with a missing or invalid field.
     pub(super) fn invalid(message: impl ToString) -> Self {
         Self::header(ErrorType::InvalidValue, message)
     }
@@ -45,12 +46,13 @@ impl From<ConvertError> for Refusal {
     }
 }
 
-/// The message, and the code under which the manual has the remedy.
+/// Returns the error's message with its code, under which the manual has the remedy.
 fn with_code(error: &CoordinatorError) -> String {
     format!("{error} ({})", error.code())
 }
 
-/// An error as the end of a call, for services whose answers have no header and for streams that cannot go on.
+/// Converts an error into the status of a failed call. Services whose answers have no header use this for all errors,
+/// and so do streams that cannot go on.
 pub(crate) fn status(error: &CoordinatorError) -> Status {
     let code = match classify(error).0 {
         ErrorClass::Unavailable => Code::Unavailable,

@@ -1,4 +1,5 @@
-//! Which region holds which keys, and what may be done with regions.
+//! The PD calls that look regions up: by key, by id and by range. A *route* is the coordinator's entry for the region
+//! that holds a key.
 
 use bytes::Bytes;
 use coordinator::api::convert;
@@ -19,7 +20,8 @@ use super::forward::Conversation;
 use super::refusal::Refusal;
 use super::stores::check_bootstrapped;
 
-/// A look-up waits for the routes of so many keys. The coordinator checks them again and again.
+/// A look-up of many keys waits for the routes of only this many, because the coordinator checks the awaited keys again
+/// and again.
 const MAX_AWAITED_KEYS: usize = 16;
 
 async fn find(
@@ -31,11 +33,13 @@ async fn find(
         Ok(find(view).cloned())
     };
     let found = bridge.look_up(query).await?;
-    // A miss is an answer too: the client asks again after the next heartbeats.
+    // An unknown region gives an empty answer, and no error. The client asks again, and heartbeats may have arrived by
+    // then.
     Ok(found.map(|info| convert::region_answer(&info)).unwrap_or_default())
 }
 
-/// Waits until these keys, and the keys before those, have routes.
+/// Waits a short time until the coordinator knows the regions that hold `keys`, and the regions before `next_keys`. A
+/// new leader of the coordinator must first get their heartbeats.
 async fn wait_for_routes(bridge: &Bridge, keys: Vec<Bytes>, next_keys: Vec<Bytes>) -> Result<(), CoordinatorError> {
     let are_known = move |view: View<'_>| {
         // No key lies before the empty key.
@@ -59,13 +63,13 @@ pub(super) async fn by_id(bridge: Bridge, request: GetRegionByIdRequest) -> Resu
     find(&bridge, move |view| view.region(RegionId(request.region_id))).await
 }
 
-/// Clients that want no bound say 0 or less.
+/// Converts a client's limit. Zero or less means no limit, and becomes zero.
 fn limit(limit: i32) -> usize {
     usize::try_from(limit).unwrap_or(0)
 }
 
-/// The regions of ascending ranges, at most `limit` or, with zero, all. The coordinator stands still for one `scan` at
-/// a time, which gives no more than [`PAGE_REGIONS`].
+/// Returns the regions of the ascending `ranges`: at most `limit`, or all if that is zero. It reads them in pages of at
+/// most [`PAGE_REGIONS`], because the coordinator does nothing else while one `scan` runs.
 pub async fn scan_all<S>(
     bridge: &Bridge,
     mut ranges: Vec<KeyRange>,
@@ -93,7 +97,7 @@ where
     }
 }
 
-/// What lies behind a region's end.
+/// Returns the parts of the ranges that lie at or after a region's `end`.
 fn behind(ranges: &[KeyRange], end: &Bytes) -> Vec<KeyRange> {
     let reaches = |range: &&KeyRange| !end.is_empty() && (range.end.is_empty() || range.end > *end);
     let rest = |range: &KeyRange| KeyRange { start: range.start.clone().max(end.clone()), end: range.end.clone() };
@@ -110,7 +114,7 @@ pub(super) async fn scan_routes(bridge: Bridge, request: ScanRegionsRequest) -> 
     let regions: Vec<Region> = found.iter().map(convert::region).collect();
     Ok(ScanRegionsResponse {
         region_metas: regions.iter().filter_map(|region| region.region.clone()).collect(),
-        // One for each region, in their order: without a leader it is empty.
+        // This list has one entry for each region, in the same order. A region without a leader has an empty entry.
         leaders: regions.iter().map(|region| region.leader.unwrap_or_default()).collect(),
         regions,
         ..Default::default()
@@ -133,7 +137,7 @@ pub(super) async fn batch_scan(
     Ok(BatchScanRegionsResponse { regions: found.iter().map(convert::region).collect(), ..Default::default() })
 }
 
-/// A client's stream of look-ups.
+/// A client's `QueryRegion` stream.
 pub(super) struct QueryExchange {
     pub(super) conversation: Conversation,
     pub(super) requests: Streaming<QueryRegionRequest>,
@@ -181,7 +185,7 @@ async fn query(bridge: &Bridge, request: QueryRegionRequest) -> Result<QueryRegi
     })
 }
 
-/// Reads a store's reports of buckets to their end. They are not kept: regions are answered without buckets.
+/// Reads a store's stream of bucket reports to its end, and discards them. Answers about regions have no buckets.
 pub(super) async fn report_buckets(
     bridge: Bridge,
     mut reports: Streaming<ReportBucketsRequest>,

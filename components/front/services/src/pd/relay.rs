@@ -1,8 +1,9 @@
-//! Takes a request to the leader of the hosted coordinator, from any server (C9).
+//! Takes a request from any server to the coordinator's leader, and retries while the leader changes. This is for a
+//! coordinator (PD) that is *hosted* inside the stores (C9).
 //!
 //! Invariants:
 //! - A request makes at most one hop, and only within its cluster.
-//! - A request is sent only after its arrival, and no answer is kept. So timestamps stay linearizable (C5).
+//! - A request is forwarded only after it has arrived, and no answer is cached. So timestamps stay linearizable (C5).
 //! - A change with an unknown outcome is not sent again.
 
 use std::time::Duration;
@@ -24,18 +25,18 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// Why an attempt has brought no answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Miss {
-    /// The coordinator there does not serve. Nothing has happened.
+    /// The coordinator at that server does not serve. The request had no effect.
     Declined,
-    /// The request has not left. Nothing has happened.
+    /// The request was not sent, and so had no effect.
     Unreachable,
     /// The request may have been carried out.
     Lost,
 }
 
-/// One attempt: over a channel to the leader, or without one at this server.
+/// A function that makes one attempt. It gets a channel to the leader, or `None` if this server leads.
 pub(crate) type Attempt<'a, T> = dyn Fn(Option<Channel>) -> BoxFuture<'a, Result<T, Miss>> + Send + Sync + 'a;
 
-/// A server's way to the leader.
+/// Forwards a server's requests to the coordinator's leader.
 pub struct Relay {
     /// The store's part in the hosted coordinator.
     pub hosted: Hosted,
@@ -50,12 +51,13 @@ impl Relay {
         Self { hosted, security, seeds, connection: Mutex::default() }
     }
 
-    /// The cluster, if this server knows that its coordinator is hosted.
+    /// Returns the cluster's id, if this server knows that the coordinator is hosted.
     pub(crate) fn cluster(&self) -> Option<ClusterId> {
         self.hosted.membership_list().map(|membership| membership.cluster)
     }
 
-    /// Waits while this server has just joined, and the leader's gossip has not reached it. False at the timeout.
+    /// Waits while this server has just joined, and gossip has not yet brought it the cluster's membership list.
+    /// Returns false at the timeout.
     pub async fn wait_for_membership_list(&self) -> bool {
         let deadline = Instant::now() + LEADER_TIMEOUT;
         while self.hosted.awaits_membership_list() {
@@ -67,7 +69,8 @@ impl Relay {
         true
     }
 
-    /// Makes attempts until one has an answer. `is_read` allows another attempt after a lost one.
+    /// Makes attempts until one gets an answer, for at most `LEADER_TIMEOUT`. After an attempt whose answer was lost,
+    /// only a read (`is_read`) is tried again.
     pub(crate) async fn pass<T>(&self, is_read: bool, attempt: &Attempt<'_, T>) -> Result<T, Status> {
         let deadline = Instant::now() + LEADER_TIMEOUT;
         while let Ok(leader) = timeout_at(deadline, self.hosted.next_leader(None)).await {
@@ -95,7 +98,7 @@ impl Relay {
         }
     }
 
-    /// Whether this server leads, as far as it knows.
+    /// Returns whether this server leads the coordinator, as far as it knows.
     pub(super) fn leads(&self) -> bool {
         self.hosted.leader().is_some_and(|leader| self.is_own(&leader))
     }
@@ -106,12 +109,13 @@ impl Relay {
 
     async fn forward<T>(&self, leader: &Leader, is_read: bool, attempt: &Attempt<'_, T>) -> Result<T, Miss> {
         let channel = self.channel(leader).ok_or(Miss::Unreachable)?;
-        // A machine that has vanished closes no connection.
+        // Stop waiting when another leader is known. A machine that has vanished closes no connection, so the attempt
+        // could hang.
         let replaced = async {
             while self.hosted.leader().as_ref() == Some(leader) {
                 sleep(PAUSE).await;
             }
-            // A change cannot be repeated, so its answer is worth a wait.
+            // A change must not be sent again, so wait a little longer for the old leader's answer.
             sleep(if is_read { Duration::ZERO } else { LEADER_TIMEOUT }).await;
         };
         tokio::select! {
@@ -124,7 +128,8 @@ impl Relay {
         }
     }
 
-    /// A connection for each term: that to a former leader may hang.
+    /// Returns the connection to the leader. Each new term gets a new connection, because that to a former leader may
+    /// hang.
     fn channel(&self, leader: &Leader) -> Option<Channel> {
         let mut connection = self.connection.lock();
         if connection.as_ref().is_none_or(|(known, _)| known != leader) {
@@ -135,7 +140,7 @@ impl Relay {
     }
 }
 
-/// Clients look for the words "not leader".
+/// Returns the error for a request that has reached no leader. Clients look for the words "not leader" in it.
 pub(crate) fn not_leader() -> Status {
     Status::unavailable("not leader: this server reaches no leader of the coordinator; see `raftyard ctl coordinator`")
 }

@@ -1,7 +1,10 @@
-//! Up to which timestamp old versions may be collected.
+//! The PD calls for safe points, which say up to which timestamp GC may remove old versions.
 //!
-//! All keyspaces share the cluster's safe points: an answer repeats the scope that was asked for and says that it is
-//! not the keyspace's own.
+//! Transactions that began before the *txn safe point* may not read any more. The *GC safe point* follows it. A
+//! *barrier* is a service GC safe point: it holds the txn safe point back until its TTL ends.
+//!
+//! All keyspaces share the cluster's safe points. So an answer repeats the keyspace scope of its request, and says that
+//! GC is not at the level of keyspaces.
 
 use std::time::Duration;
 
@@ -89,15 +92,16 @@ pub(super) async fn advance_txn(
     })
 }
 
-/// Collection follows the transactions: this call, unlike `UpdateGCSafePoint`, does not move their safe point along.
-/// The check before the change is enough, because that one only advances.
+/// Advances the GC safe point, but not beyond the txn safe point. Unlike `UpdateGCSafePoint`, this call does not move
+/// the txn safe point along. The check need not be atomic with the change, because the txn safe point only advances.
 pub(super) async fn advance_gc(
     bridge: Bridge,
     request: AdvanceGcSafePointRequest,
 ) -> Result<AdvanceGcSafePointResponse, Refusal> {
     let target = Timestamp(request.target);
     let before = bridge.safe_points().await?;
-    // In other clusters the stores advance the safe points too, so a target behind is no error (T19).
+    // In a cluster that is not raw, the stores advance the safe points too. So a target below the GC safe point is no
+    // error there (T19).
     if target > before.txn || (target < before.gc && bridge.kind().await? == ClusterKind::Raw) {
         return Err(Refusal::invalid(format!(
             "safe point {target} of collection must be {} to {}: advance the transactions' safe point first",
@@ -108,7 +112,7 @@ pub(super) async fn advance_gc(
     Ok(AdvanceGcSafePointResponse { old_gc_safe_point: before.gc.get(), new_gc_safe_point, ..Default::default() })
 }
 
-/// The answer names the transactions' safe point if the barrier has come too late.
+/// Sets a barrier. If the txn safe point has already passed the barrier's timestamp, the answer names that safe point.
 pub(super) async fn set_barrier(bridge: Bridge, request: SetGcBarrierRequest) -> Result<SetGcBarrierResponse, Refusal> {
     let name = Bytes::from(request.barrier_id);
     if request.ttl_seconds <= 0 || name == COLLECTOR {
@@ -131,7 +135,7 @@ pub(super) async fn delete_barrier(
     Ok(DeleteGcBarrierResponse { deleted_barrier_info, ..Default::default() })
 }
 
-/// The barriers that have not expired, by name.
+/// Returns the barriers that have not expired, with their names.
 pub fn barriers(view: &View<'_>) -> Vec<(Bytes, Barrier)> {
     view.barriers().map(|(name, barrier)| (name.clone(), *barrier)).collect()
 }

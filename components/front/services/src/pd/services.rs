@@ -1,4 +1,5 @@
-//! All services of the port, made at once.
+//! Builds all gRPC services of the coordinator (PD). It is either *single*, a process with its own port, or *hosted*
+//! inside the stores and served at their main ports.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,30 +31,31 @@ use super::relay::Relay;
 use super::wrong_kind::{self, Misled};
 use crate::health::HealthService;
 
-/// Largest request that is decoded. The largest in use are look-ups of many regions at once.
+/// The size limit of a request. The largest requests in practice look many regions up at once.
 pub const MAX_REQUEST_BYTES: usize = 16 << 20;
 
 /// The services of the coordinator's port.
 #[derive(Clone)]
 pub struct PdServices {
-    /// The way to the coordinator.
+    /// The handle by which the services reach the coordinator.
     pub bridge: Bridge,
     pub(super) keepalive_interval: Duration,
-    /// Gives a client of the hosted coordinator, once the single coordinator has moved into the stores.
+    /// Returns a client of the hosted coordinator, once the single coordinator has moved into the stores.
     pub(super) successor: Arc<dyn Fn() -> Option<PdClient> + Send + Sync>,
 }
 
 impl PdServices {
-    /// Services over a coordinator, which may not lead yet, with the same dependencies. Its commands go out here.
+    /// Creates the services of a single coordinator, which need not lead yet. `env` must be the coordinator's own
+    /// environment. The coordinator's commands to stores are sent through these services.
     ///
     /// # Panics
-    /// When there are services over it already.
+    /// When services were already created for this coordinator.
     pub fn new(coordinator: Coordinator, member: Member, env: CoordinatorEnv) -> Self {
         Self::at(Home::Single(coordinator, member), env)
     }
 
-    /// The services for the port of a store, which has its own health service. They forward requests to the leader of
-    /// the hosted coordinator (C9). `seeds` are the addresses of `--join`.
+    /// Creates the services for the port of a store, which has its own health service. They forward requests to the
+    /// leader of the hosted coordinator (C9). `seeds` are the addresses of `--join`.
     pub fn hosted(hosted: Hosted, seeds: Vec<String>, security: Security, env: CoordinatorEnv) -> Self {
         Self::at(Home::Store(Relay::new(hosted, seeds, security)), env)
     }
@@ -63,7 +65,7 @@ impl PdServices {
         Self { bridge, keepalive_interval: KEEPALIVE_INTERVAL, successor: Arc::new(|| None) }
     }
 
-    /// Has another coordinator answer `GetMembers`, as soon as `successor` gives a client of it.
+    /// Makes another coordinator answer `GetMembers`, as soon as `successor` returns a client of it.
     #[must_use]
     pub fn succeeded_by(self, successor: impl Fn() -> Option<PdClient> + Send + Sync + 'static) -> Self {
         Self { successor: Arc::new(successor), ..self }
@@ -79,7 +81,7 @@ impl PdServices {
         Self { keepalive_interval, ..self }
     }
 
-    /// The gRPC services.
+    /// Returns the routes of all these gRPC services.
     pub fn grpc_routes(&self) -> Router {
         let bridge = || self.bridge.clone();
         let routes = Routes::new(PdServer::new(self.clone()).max_decoding_message_size(MAX_REQUEST_BYTES))
@@ -91,7 +93,7 @@ impl PdServices {
         let routes = match self.bridge.relay() {
             Some(_) => routes.into_axum_router().route_layer(from_fn_with_state(bridge(), forward::request)),
             None => {
-                // Healthy is a coordinator that leads.
+                // A single coordinator counts as healthy while it leads.
                 let bridge = bridge();
                 let serves = move || {
                     let bridge = bridge.clone();
@@ -103,7 +105,7 @@ impl PdServices {
         routes.route_layer(from_fn_with_state(Misled::default(), wrong_kind::watch))
     }
 
-    /// The way to give commands to stores.
+    /// Returns the streams on which commands go to the stores.
     pub fn commands(&self) -> &CommandStreams {
         self.bridge.commands()
     }
@@ -113,7 +115,7 @@ impl PdServices {
         self.bridge.let_clients_search().await;
     }
 
-    /// Whether the coordinator serves, and why not.
+    /// Checks that the coordinator leads and serves.
     ///
     /// # Errors
     /// `NotLeader` or `Failed`.

@@ -13,14 +13,15 @@ use types::{SafePoints, Timestamp};
 use super::bridge::Bridge;
 use super::relay::Relay;
 
-/// Takes timestamps from the store's own coordinator while that one leads. All else goes by the store's client.
+/// Takes timestamps directly from the coordinator in this process, while that one leads. All other requests use the
+/// store's gRPC client of the coordinator.
 pub struct StoreOracle {
     bridge: Bridge,
     pd: PdClient,
 }
 
 impl StoreOracle {
-    /// The bridge and the client belong to one store.
+    /// Creates the TSO of a store. `bridge` and `pd` must belong to that same store.
     pub fn new(bridge: Bridge, pd: PdClient) -> Self {
         Self { bridge, pd }
     }
@@ -28,7 +29,7 @@ impl StoreOracle {
 
 impl Oracle for StoreOracle {
     fn timestamps(&self, count: u32) -> Reply<Timestamp> {
-        // Only a hint: the coordinator confirms its leadership for each question (C5).
+        // This check is only a hint. The coordinator confirms its leadership for each request (C5).
         if !self.bridge.relay().is_some_and(Relay::leads) {
             return Oracle::timestamps(&self.pd, count);
         }
@@ -40,7 +41,8 @@ impl Oracle for StoreOracle {
             drop(measure);
             match answer {
                 Ok(last) => Ok(last),
-                // The client waits for a leader that does not serve yet, and finds a successor.
+                // Fall back to the gRPC client, which waits for a leader that does not serve yet, and finds a new
+                // leader.
                 Err(_) => Oracle::timestamps(&pd, count).await,
             }
         })

@@ -1,4 +1,4 @@
-//! The cluster, its members and its stores.
+//! The PD calls about the cluster, the coordinator's members and the stores.
 
 use std::cmp::Reverse;
 
@@ -14,8 +14,9 @@ use super::refusal::Refusal;
 
 pub(super) async fn members(bridge: Bridge, _: GetMembersRequest) -> Result<GetMembersResponse, Refusal> {
     let mut members = bridge.members()?;
-    // TiKV's client for Rust asks the first follower, and waits for a paused one without end. So silent stores come
-    // last. A new leader has heard no store yet, but knows which one it has replaced.
+    // Sort the followers by their last heartbeat, the newest first. TiKV's Rust client asks the first follower, and
+    // waits for ever if that process is paused. A new leader has no heartbeats yet, so it puts the leader that it has
+    // replaced last.
     let former = bridge.relay().and_then(|relay| relay.hosted.former_leader());
     let sort = move |view: View<'_>| {
         let heard_ms = |id| view.store(StoreId(id)).map_or(0, |store| store.last_heartbeat_unix_ms);
@@ -31,7 +32,7 @@ pub(super) async fn members(bridge: Bridge, _: GetMembersRequest) -> Result<GetM
     })
 }
 
-/// One process does it all: timestamps are on this port too.
+/// Answers that the cluster is in PD mode: there is no separate TSO service, and timestamps come from this port.
 pub(super) async fn cluster_info(_: Bridge, _: GetClusterInfoRequest) -> Result<GetClusterInfoResponse, Refusal> {
     Ok(GetClusterInfoResponse { service_modes: vec![ServiceMode::PdSvcMode.into()], ..Default::default() })
 }
@@ -56,13 +57,13 @@ pub(super) async fn is_bootstrapped(
     Ok(IsBootstrappedResponse { bootstrapped, ..Default::default() })
 }
 
-/// The coordinator lays the cluster out itself, so no store may bring a first region.
+/// Refuses `Bootstrap`. The coordinator creates the first regions itself, so no store may bring one.
 pub(super) async fn bootstrap(bridge: Bridge, _: BootstrapRequest) -> Result<BootstrapResponse, Refusal> {
     let refusal = bridge.query(|view| Ok(view.refuse_bootstrap())).await?;
     Err(refusal.into())
 }
 
-/// Who does not say how many ids he wants gets one.
+/// Allocates ids. A request without a count gets one id.
 pub(super) async fn allocate_ids(bridge: Bridge, request: AllocIdRequest) -> Result<AllocIdResponse, Refusal> {
     let count = request.count.max(1);
     let batch = bridge.ask(|reply| Change::AllocateIds { count, reply }).await?;
@@ -110,7 +111,7 @@ pub(super) async fn heartbeat(
     Ok(convert::store_answer(commands))
 }
 
-/// Nothing reads how far a store's transactions are resolved: there are no reads of old data on followers yet.
+/// Accepts a store's minimum resolved ts, and discards it. Nothing here uses that value.
 pub(super) async fn min_resolved_timestamp(
     _: Bridge,
     _: ReportMinResolvedTsRequest,
@@ -118,7 +119,7 @@ pub(super) async fn min_resolved_timestamp(
     Ok(ReportMinResolvedTsResponse::default())
 }
 
-/// Refuses what makes sense only in a cluster that has a layout.
+/// Fails if the cluster's first regions have not been created yet.
 pub(super) async fn check_bootstrapped(bridge: &Bridge) -> Result<(), CoordinatorError> {
     bridge.query(|view| view.check_bootstrapped()).await
 }

@@ -1,4 +1,4 @@
-//! Timestamps: the `Tso` stream and `GetMinTS`.
+//! Serves the timestamp oracle (TSO): the stream `Tso`, and `GetMinTS`.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -22,8 +22,8 @@ use super::wrong_kind::Watched;
 use crate::access::Access;
 use crate::activity::{Report, Source};
 
-/// A caller other than root gets so many timestamps at once, and waits so long for each one of a larger batch. A pause
-/// lasts at least a millisecond, so the batches of a busy client must be free.
+/// A caller other than root gets up to `FREE_BATCH` timestamps without a delay. For a larger batch it waits `PAUSE` for
+/// each timestamp. A sleep lasts at least a millisecond, so the usual batches of a busy client must have none.
 const FREE_BATCH: u32 = 256;
 const PAUSE: Duration = Duration::from_nanos(100);
 
@@ -31,8 +31,8 @@ async fn take(bridge: &Bridge, count: u32) -> Result<Timestamp, CoordinatorError
     bridge.ask(|reply| Request::Timestamps { count, reply }).await
 }
 
-/// A client's stream of timestamps. A stream cannot say an error in its answers' headers: clients that asked for
-/// timestamps take any answer for one. So every error ends it.
+/// A client's `Tso` stream. Every error ends the stream. An error cannot go into an answer's header, because clients
+/// take any answer on this stream for timestamps.
 pub(super) struct TimestampExchange {
     pub(super) conversation: Conversation,
     pub(super) access: Access,
@@ -40,8 +40,9 @@ pub(super) struct TimestampExchange {
     pub(super) requests: Streaming<pdpb::TsoRequest>,
 }
 
-/// Each 262,144 timestamps move the cluster's time by a millisecond. A client that took them without a limit could make
-/// locks expire and old versions go. So the streams of a user take turns for their larger batches.
+/// Delays a large batch of a user other than root. Each 262,144 timestamps move the TSO's time forward by a
+/// millisecond. A client that took them without a limit could make locks expire, and make GC remove versions early. So
+/// the large batches of all streams of a user wait one after the other.
 async fn pace(access: &Access, count: u32) {
     static TURNS: [Mutex<()>; 8] = [const { Mutex::const_new(()) }; 8];
     if count > FREE_BATCH && !access.rights().is_root() {
@@ -69,8 +70,8 @@ impl Exchange for TimestampExchange {
         if let Some(watched) = &self.watched {
             watched.check_timestamps(&request, self.conversation.bridge.logger())?;
         }
-        // A forwarding server paces, because a leader of release 0.3 does not learn the caller. The leader paces again,
-        // because only the leader sees a user's streams from all servers.
+        // A server that forwards the request delays it, because a leader of release 0.3 does not learn who the caller
+        // is. The leader delays it again, because only the leader sees a user's streams from all servers.
         self.access.refresh();
         pace(&self.access, request.count).await;
         let conversation = &self.conversation;
@@ -89,7 +90,7 @@ impl Exchange for TimestampExchange {
 }
 
 impl Bridge {
-    /// A new timestamp.
+    /// Returns a new timestamp.
     ///
     /// # Errors
     /// When this process does not lead the coordinator.
@@ -98,7 +99,8 @@ impl Bridge {
     }
 }
 
-/// The oldest among the newest timestamps of all who give them: there is one, so it is simply a timestamp.
+/// Answers `GetMinTS`, which asks for the minimum over all timestamp allocators. There is only one, so the answer is a
+/// new timestamp.
 pub(super) async fn min_timestamp(bridge: Bridge, _: pdpb::GetMinTsRequest) -> Result<pdpb::GetMinTsResponse, Refusal> {
     let newest = take(&bridge, 1).await?;
     Ok(pdpb::GetMinTsResponse { timestamp: Some(convert::timestamp(newest)), ..Default::default() })

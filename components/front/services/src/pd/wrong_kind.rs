@@ -1,12 +1,16 @@
-//! Leads a transactional client-rust at a raw cluster to a store, which refuses it (T26).
+//! Protects a transactional client-rust that is connected to a raw cluster by mistake (T26).
 //!
-//! That client, and Python's on top of it, drops the keys whose region has a border that it cannot decode. It then
-//! reports a commit that has written nothing. It has one connection to the coordinator, and only in its transactional
-//! mode does it ask for timestamps there. Other clients report such a border, and may share a connection between raw
-//! keys and timestamps. They are left alone.
+//! The borders of a raw cluster's regions are *plain*: they are not in the encoded form of transactional keys.
+//! client-rust, and the Python client on top of it, silently drops the keys whose region has a border that it cannot
+//! decode. It then reports a commit that has written nothing. So this file removes such borders from the answer to
+//! `GetRegion`. The client then sends its keys to a store, which refuses them with a clear error.
 //!
-//! The server that has the connection watches it, and the coordinator's leader knows the borders. Two headers carry
-//! what each knows.
+//! The client is recognized by its user agent and by its requests. It has one connection to the coordinator, and asks
+//! for timestamps there only in its transactional mode. Other clients report a bad border themselves, and may use one
+//! connection for raw keys and for timestamps. Their answers are not changed.
+//!
+//! Only the server that has the connection sees both kinds of requests, and only the coordinator's leader knows the
+//! borders. Two headers carry these facts between them.
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
@@ -27,21 +31,22 @@ use tonic::Status;
 
 use crate::access::FORWARDED;
 
-/// Marks a look-up on a connection that has asked for timestamps.
+/// This header marks a region look-up from a connection that has asked for timestamps.
 pub(super) const TRANSACTIONAL: &str = "raftyard-transactional";
-/// Marks the answer to an encoded key if a border is not encoded.
+/// This header marks an answer with a plain border, if the key that was looked up is encoded.
 const PLAIN_BORDER: &str = "raftyard-plain-border";
-/// How the libraries of gRPC under client-rust begin their names.
+/// The beginnings of the user agents of the gRPC libraries that client-rust uses.
 const USER_AGENTS: [&str; 2] = ["tonic/", "grpc-rust/"];
 const MAX_MISLED_MACHINES: usize = 1024;
 
 const REFUSAL: &str = "a transactional client at this address uses a raw cluster, and would report commits that write nothing: \
     use a raw client, or make a new cluster with --api txn";
 
-/// The machines with a transactional client that has got a plain border, the oldest first.
+/// The IP addresses of the transactional clients that have got a plain border, the oldest first.
 ///
-/// A client whose connection breaks within a transaction looks its keys up before it asks for a timestamp again. It
-/// keeps that answer over all later connections. So only the lack of timestamps can stop it.
+/// If a client's connection breaks within a transaction, it looks its keys up on the new connection before it asks for
+/// a timestamp there. So it gets the plain border, and caches it across all later connections. Refusing it timestamps
+/// is then the only way to stop it.
 #[derive(Clone, Default)]
 pub(super) struct Misled(Arc<Mutex<VecDeque<IpAddr>>>);
 
@@ -50,11 +55,11 @@ pub(super) struct Misled(Arc<Mutex<VecDeque<IpAddr>>>);
 struct Notes {
     has_timestamps: AtomicBool,
     has_plain_border: AtomicBool,
-    /// Whether a question for timestamps has passed.
+    /// Whether a request for timestamps was allowed on this connection.
     was_served: AtomicBool,
 }
 
-/// A connection that may be client-rust's. Stands in the extensions of its stream of timestamps.
+/// A connection that may belong to client-rust. It is stored in the extensions of the connection's `Tso` request.
 #[derive(Clone)]
 pub(super) struct Watched {
     ip: IpAddr,
@@ -62,7 +67,7 @@ pub(super) struct Watched {
     misled: Misled,
 }
 
-/// Watches the requests of a connection, before they are forwarded.
+/// The middleware that records the `Tso` and `GetRegion` requests of a connection, before they are forwarded.
 pub(super) async fn watch(State(misled): State<Misled>, mut request: Request, next: Next) -> Response {
     let Some(watched) = Watched::of(&request, misled) else { return next.run(request).await };
     if watched.notes.has_timestamps.load(Ordering::SeqCst) {
@@ -87,7 +92,7 @@ impl Watched {
         Some(Self { ip: caller.ip()?, notes: caller.notes(), misled })
     }
 
-    /// Notes a question for timestamps.
+    /// Records a request for timestamps, and decides whether it is allowed.
     ///
     /// # Errors
     /// When the client may be [misled](Misled).
@@ -97,7 +102,7 @@ impl Watched {
         }
         self.notes.has_timestamps.store(true, Ordering::SeqCst);
         let has_plain_border = self.notes.has_plain_border.load(Ordering::SeqCst);
-        // A connection that is older than the refusals of its machine belongs to another client.
+        // A connection that got timestamps before its IP address was listed belongs to another client, and may go on.
         if !has_plain_border && self.notes.was_served.load(Ordering::SeqCst) {
             return Ok(());
         }
@@ -107,7 +112,7 @@ impl Watched {
                 self.notes.was_served.store(true, Ordering::SeqCst);
                 return Ok(());
             }
-            // The client does not show the text of the refusal.
+            // Log the reason, because the client does not show the text of the refusal.
             warn!(logger, "timestamps are refused"; "address" => %self.ip, "reason" => REFUSAL);
             misled.push_back(self.ip);
             if misled.len() > MAX_MISLED_MACHINES {
@@ -118,7 +123,8 @@ impl Watched {
     }
 }
 
-/// What the look-up of a key tells of its client.
+/// What a `GetRegion` request reveals about its client: whether its key is encoded, and whether it has asked for
+/// timestamps.
 pub(super) struct LookUp {
     is_encoded: bool,
     has_timestamps: bool,
@@ -129,7 +135,8 @@ impl LookUp {
         Self { is_encoded: is_encoded(key), has_timestamps: headers.contains_key(TRANSACTIONAL) }
     }
 
-    /// Takes the borders out of an answer that its transactional client could not decode.
+    /// Removes the borders from an answer if its transactional client could not decode them. If the client has not
+    /// asked for timestamps yet, only marks the answer.
     pub(super) fn adapt(&self, mut response: tonic::Response<GetRegionResponse>) -> tonic::Response<GetRegionResponse> {
         let GetRegionResponse { region: Some(region), leader, .. } = response.get_mut() else { return response };
         let decodes = |border: &[u8]| border.is_empty() || is_encoded(border);
@@ -139,10 +146,11 @@ impl LookUp {
         if self.has_timestamps {
             region.start_key.clear();
             region.end_key.clear();
-            // No store serves a request under this epoch, so the wrong borders can do no harm. The cluster's kind is
-            // checked earlier.
+            // No store serves a request with this epoch, so the wrong borders can do no harm. A store checks the
+            // cluster's kind before the epoch, so the client still gets the error about the kind.
             region.region_epoch = Some(RegionEpoch::default());
-            // Any store refuses, and Python's client drops the keys of a region without a leader too.
+            // Name some peer as the leader, because the Python client also drops the keys of a region without one. Any
+            // store will refuse the request.
             *leader = leader.or(region.peers.first().copied());
         } else {
             response.metadata_mut().insert(PLAIN_BORDER, 1.into());
