@@ -152,8 +152,8 @@ impl Bridge {
         self.delay_refusal(told.await.unwrap_or(Err(CoordinatorError::NotLeader))).await
     }
 
-    /// Works like [`query`](Self::query), but does not confirm the leadership. Use it for data that may be stale, such
-    /// as the location of a region (C5).
+    /// Works like [`query`](Self::query), but need not wait until a slow quorum has confirmed the leadership. Use it
+    /// for data that may be stale, such as the location of a region (C5).
     pub(crate) async fn look_up<T: Send + 'static>(
         &self,
         query: impl FnOnce(View<'_>) -> Result<T, CoordinatorError> + Send + 'static,

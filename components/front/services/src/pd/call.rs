@@ -123,7 +123,7 @@ impl Bridge {
     }
 
     async fn admit(&self, request: &impl RequestMessage) -> Result<ClusterId, Status> {
-        // The cluster's id never changes, so this read need not confirm the leadership.
+        // The cluster's id never changes, so the answer of a deposed leader is right too.
         let cluster =
             self.look_up(|view| Ok(view.cluster_id())).await.map_err(|error| super::refusal::status(&error))?;
         check_cluster(request, cluster)?;

@@ -1,6 +1,6 @@
 //! Serves the connections of a port with HTTP/1 and HTTP/2. All gRPC ports share this one copy of the code.
 //!
-//! This module takes the place of tonic's server, for three reasons. Some clients send an `:authority` header that the
+//! This module also solves three problems of a plain server. Some clients send an `:authority` header that the
 //! HTTP/2 library refuses. A Tokio task for each call costs more than a short call's work. And each connection must
 //! count against its user's limit.
 //!
