@@ -59,7 +59,7 @@ impl Guarded {
         server.restart(&[])?;
         run(&["ctl", "--pd", &server.addresses[0], "init", "--timeout", "60"], &certificates)?;
         for number in 0..GRANTS {
-            // Only each second prefix, or the judge would merge them into one range.
+            // Only each second prefix, or the authorizer would merge them into one range.
             let prefix = |number: usize| KeyRange::prefix(first_key(2 * number));
             let scope = match number.checked_sub(GRANTS / 2).filter(|_| api == "txn").map(prefix) {
                 Some(range) => Scope::Etcd(Key(range.start), Key(range.end)),
@@ -96,7 +96,7 @@ impl Guarded {
         self.change(&if on { Change::Enable { force: true } } else { Change::Disable }, runtime)
     }
 
-    /// Fills the quota of a prefix that the user does not write, so that each put is judged by it. Rights must be off.
+    /// Fills the quota of a prefix that the user does not write, so each put is checked by it. Rights must be off.
     pub fn fill_a_quota(&self, runtime: &Runtime) -> Result<(), String> {
         let (prefix, value) = (Bytes::from_static(b"full"), Bytes::from(vec![7; 64 << 10]));
         let client = runtime.block_on(self.batched())?;

@@ -1,7 +1,7 @@
 //! RIGHTS: what a user with 1,000 grants pays, at one server with TLS.
 //!
-//! - `rights-instructions` counts the whole server under callgrind, because the judge stands at its ports. Rights are
-//!   turned off and on in one process.
+//! - `rights-instructions` counts the whole server under callgrind, because the authorizer stands at its ports. Rights
+//!   are turned off and on in one process.
 //! - `rights-storm` has a client alone, beside a busy thread, and beside wrong passwords (J17).
 
 mod guarded;
@@ -29,7 +29,7 @@ const TOGETHER: u64 = 16;
 /// Gets go to so many keys.
 const READ_KEYS: u64 = 64;
 const VALUE: &[u8] = &[7; 200];
-/// Parts of the names of the functions that judge a request by shares and quotas (J19 to J21), and read their clock.
+/// Parts of the names of the functions that check a request by shares and quotas (J19 to J21), and read their clock.
 const SHARING: &[&str] = &[
     "limits::fairness",
     "kv::quotas",

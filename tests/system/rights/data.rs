@@ -365,7 +365,7 @@ impl Scene {
 }
 
 #[test]
-fn raw_requests_are_judged_as_planned_and_streams_follow_a_revocation() {
+fn raw_requests_are_authorized_as_planned_and_streams_follow_a_revocation() {
     run(async {
         let guarded = Guarded::start(raw(1)).await;
         guarded.user_with("one", &[(ReadWrite, prefix("a/"))]).await;

@@ -103,8 +103,8 @@ fn a_password_opens_only_the_keys_and_leases_of_its_user() {
         fails(&root, "auth/user/delete", json!({ "name": "root" }), "etcdserver: invalid auth management").await;
 
         leases_have_owners(&root, &app).await;
-        each_part_is_judged(&app).await;
-        each_part_is_judged(&bearer).await;
+        each_part_is_authorized(&app).await;
+        each_part_is_authorized(&bearer).await;
         let mut watch = a_revocation_ends_what_lasts(&root, &app).await;
 
         passes(&root, "auth/user/changepw", login("app", "second-sesame")).await;
@@ -188,7 +188,7 @@ async fn leases_have_owners(root: &Endpoint, app: &Endpoint) {
     fails(app, "lease/keepalive", lease(5), DENIED).await;
 }
 
-async fn each_part_is_judged(app: &Endpoint) {
+async fn each_part_is_authorized(app: &Endpoint) {
     let nested = |txn: Value| json!({ "failure": [{ "request_txn": { "success": [{ "request_txn": txn }] } }] });
     for (kind, request, is_allowed) in [
         ("range", with_prefix("r/"), true),
@@ -311,7 +311,7 @@ fn tls_without_a_certificate_admits_only_a_password() {
 }
 
 #[test]
-fn a_change_is_judged_by_the_policy_that_it_changes() {
+fn a_change_is_authorized_by_the_policy_that_it_changes() {
     run(async {
         let fronts =
             Fronts::start_placed(ClusterShape { stores: 1, ..Default::default() }, &[], |process, _| process).await;

@@ -169,7 +169,7 @@ impl Guarded {
         self.admin(STORE).change_auth(change).await.unwrap()
     }
 
-    /// Makes a change, and waits until all servers judge by it. All of them must run.
+    /// Makes a change, and waits until all servers authorize requests by it. All of them must run.
     pub async fn change(&self, change: Change) {
         let state = until("the policy changes", async || match self.try_change(&change).await {
             // The servers of a new cluster may not know of each other yet (J5, J8).

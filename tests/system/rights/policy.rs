@@ -17,7 +17,7 @@ use super::{ADMIN, Guarded, STORE, hashed, prefix, raw};
 use crate::support::wait::{TIMEOUT, until};
 use crate::support::{Cluster, ClusterShape, run};
 
-/// Whether a store lets a certificate see its status. The store judges that alone. Waits for its first answer.
+/// Whether a store lets a certificate see its status. The store decides that alone. Waits for its first answer.
 async fn admits(guarded: &Guarded, store: usize, name: &str) -> bool {
     let status = page(guarded, store, name, "/status").await;
     assert!([200, 403].contains(&status), "{status}");

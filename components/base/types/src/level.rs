@@ -2,7 +2,7 @@
 
 /// GC respects the history point (E15). Level 0 is that of the releases up to 0.3.
 pub const HISTORY: u32 = 1;
-/// Each store judges by the policy (J5).
+/// Each store authorizes requests by the policy (J5).
 pub const RIGHTS: u32 = 1;
 /// A damaged store rebuilds itself (H5).
 pub const REBUILD: u32 = 2;

@@ -58,4 +58,4 @@ pub use records::{
     LEASES, MAX_KEY_BYTES, OWNER, PREFIX, copied_value, is_leased, is_of_cluster, stored_key, stored_range,
 };
 pub use view::Budget;
-pub use watch::{Memory, WatchJudge, WatchStream};
+pub use watch::{Memory, WatchAuthorizer, WatchStream};

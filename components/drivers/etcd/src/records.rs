@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn the_judged_range_is_the_range_that_runs() {
+    fn the_authorized_range_is_the_range_that_runs() {
         let words = ["", "\0", "\0\0", "a", "b"].map(Bytes::from);
         for key in &words {
             for end in &words {

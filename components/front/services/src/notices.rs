@@ -77,7 +77,7 @@ impl Notices for NoticesService {
         let mut access = Access::of(request.extensions());
         let NoticesRequest { start_key, end_key, cf, with_pairs } = request.into_inner();
         let range = KeyRange::new(start_key, end_key);
-        judge_watch(&mut access, &range)?;
+        authorize_watch(&mut access, &range)?;
         let family: ColumnFamily = cf.parse().map_err(|error| Status::invalid_argument(format!("{error}")))?;
         let store = self.cluster.store.clone();
         // A watch only reads. So it does not decide the kind (raw or transactional) of a cluster that has none yet
@@ -106,22 +106,22 @@ impl Notices for NoticesService {
         });
         // If the caller loses its rights, the stream ends at its next message, which may be an empty one (J7).
         let activity = Arc::clone(&self.activity);
-        let judged = messages.map(move |message: Result<feed::Notice, Status>| {
+        let authorized = messages.map(move |message: Result<feed::Notice, Status>| {
             if let Ok(feed::Notice { kind: Some(Kind::Changed(ChangedKey { key, value })) }) = &message {
                 let bytes = key.len() + value.as_ref().map_or(0, Bytes::len);
                 activity.report_events(&access, activity::Source::Main, key, bytes);
             }
-            judge_watch(&mut access, &range).and(message)
+            authorize_watch(&mut access, &range).and(message)
         });
-        Ok(Response::new(Box::pin(judged)))
+        Ok(Response::new(Box::pin(authorized)))
     }
 }
 
 /// Checks by the present policy that the caller may read the range of a watch at the main port. A watch calls this at
 /// its start and before each message (J7).
-pub(crate) fn judge_watch(access: &mut Access, range: &KeyRange) -> Result<(), Status> {
+pub(crate) fn authorize_watch(access: &mut Access, range: &KeyRange) -> Result<(), Status> {
     access.refresh();
-    access.judge(Need::Read(range.into())).map_err(denied)
+    access.authorize(Need::Read(range.into())).map_err(denied)
 }
 
 /// Returns a stream with the notice. After a rescan notice, the stream also has the present pairs of that range. The

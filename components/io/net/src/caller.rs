@@ -16,7 +16,7 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// The caller of a request, as the judge takes it.
+    /// The caller of a request, as the authorizer takes it.
     pub fn at(port: Port, extensions: &Extensions) -> rights::Caller {
         let unknown = || rights::Caller { port, identity: Identity::default(), token: None, address: None };
         extensions.get::<Self>().map_or_else(unknown, |caller| caller.at_port(port))

@@ -89,7 +89,7 @@ impl Connection {
         shown.and_then(|shown| own.accept(shown)).map_or(Identity::Anonymous, Identity::Certificate)
     }
 
-    /// The other side, as the judge takes it.
+    /// The other side, as the authorizer takes it.
     pub fn caller(&self, port: rights::Port) -> rights::Caller {
         rights::Caller { port, identity: self.identity(), token: None, address: self.tcp().peer_addr().ok() }
     }

@@ -9,7 +9,7 @@
 //! Invariants:
 //! - A port closes a connection at once if it is at its limit, and soon if the client sends nothing.
 //! - A refused client gets the reason, as far as its protocol allows, and the log has the reason too.
-//! - A read-only certificate opens no connection of stores. The services judge its other requests.
+//! - A read-only certificate opens no connection of stores. The services authorize its other requests.
 //!
 //! This crate must never look at more than the first eight bytes of a connection's data.
 //!

@@ -109,7 +109,7 @@ impl Port {
         metrics: ConnectionMetrics,
         logger: Logger,
     ) -> Self {
-        let gate: Gate = Arc::new(|caller| match Rules::default().rights_of(&caller).judge(Need::Root) {
+        let gate: Gate = Arc::new(|caller| match Rules::default().rights_of(&caller).authorize(Need::Root) {
             Ok(()) => Box::pin(pending()),
             Err(refusal) => Box::pin(ready(refusal.to_string())),
         });

@@ -1,6 +1,6 @@
-//! Users, roles and rights: the policy of a cluster, its changes, and the judge of all ports (J1 to J3).
+//! Users, roles and rights: the policy of a cluster, its changes, and the authorizer of all ports (J1 to J3).
 //!
-//! A [`Policy`] is plain data. [`Rules`] finds the [`Rights`] of a [`Caller`] in a policy, and these judge each
+//! A [`Policy`] is plain data. [`Rules`] finds the [`Rights`] of a [`Caller`] in a policy, and these authorize each
 //! [`Need`].
 //!
 //! Invariants:

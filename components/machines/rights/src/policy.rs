@@ -29,7 +29,7 @@ pub const ETCD_KEYS: &[u8] = b"etcd/k/";
 pub struct Policy {
     /// Rises with each change. Zero for a cluster that never had a policy.
     pub revision: u64,
-    /// Whether requests are judged by it.
+    /// Whether requests are authorized by it.
     pub enabled: bool,
     /// The users, by name.
     pub users: BTreeMap<String, User>,

@@ -87,15 +87,15 @@ impl FullPrefixes {
 
     /// # Errors
     /// The sentence that refuses a put of this stored key.
-    pub fn judge(&self, key: &[u8]) -> Result<(), String> {
-        self.judge_begun(key, u64::MAX)
+    pub fn check(&self, key: &[u8]) -> Result<(), String> {
+        self.check_begun(key, u64::MAX)
     }
 
     /// The same for a transaction with this start. One that has begun before the prefix was full passes.
     ///
     /// # Errors
-    /// See [`judge`](Self::judge).
-    pub fn judge_begun(&self, key: &[u8], start_ts: u64) -> Result<(), String> {
+    /// See [`check`](Self::check).
+    pub fn check_begun(&self, key: &[u8], start_ts: u64) -> Result<(), String> {
         let behind = self.0.partition_point(|group| group[0].0.0 <= key);
         let Some(group) = self.0[..behind].last().filter(|group| key.starts_with(&group[0].0.0)) else { return Ok(()) };
         let refuses = |(prefix, quota): &&(Key, Quota)| key.starts_with(&prefix.0) && start_ts >= quota.since;

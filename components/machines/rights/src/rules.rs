@@ -1,4 +1,4 @@
-//! The judge (J3).
+//! The authorizer (J3).
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -12,7 +12,7 @@ use crate::quota::FullPrefixes;
 use crate::ranges::Ranges;
 use crate::refusal::Refusal;
 
-/// A policy in the form for judging.
+/// A policy in the form for authorization.
 #[derive(Default)]
 pub struct Rules {
     policy: Arc<Policy>,
@@ -147,8 +147,8 @@ impl Granted {
         key.is_some_and(|key| self.read.covers(Keys::One(key)))
     }
 
-    /// A reaper writes the key that `k/id/key` or `o/key` names, and judges nothing. A range may have such records for
-    /// the keys of other users (J14).
+    /// A reaper writes the key that `k/id/key` or `o/key` names, and checks no rights. A range may have such records
+    /// for the keys of other users (J14).
     fn may_write_record(&self, keys: Keys<'_>) -> bool {
         let Keys::One(record) = keys else { return false };
         let Some((space, rest)) = self.policy.split_record(record).filter(|_| self.write_in_spaces.covers(keys)) else {
@@ -198,7 +198,7 @@ impl Rights {
     /// # Errors
     /// Why a need is not met.
     #[inline]
-    pub fn judge(&self, need: Need<'_>) -> Result<(), Refusal> {
+    pub fn authorize(&self, need: Need<'_>) -> Result<(), Refusal> {
         if self.allows(need) { Ok(()) } else { Err(self.refusal(need)) }
     }
 
@@ -239,7 +239,7 @@ impl Rights {
         self.shared_user().filter(|_| !self.is_root())
     }
 
-    /// The range to which each scan is cut, before it is judged (J11).
+    /// The range to which each scan is cut, before it is authorized (J11).
     pub fn confinement(&self) -> Option<&KeyRange> {
         self.granted()?.confine.as_ref()
     }

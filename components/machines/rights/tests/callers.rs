@@ -16,10 +16,13 @@ fn met(rules: &Rules, caller: &Caller) -> String {
     let rights = rules.rights_of(caller);
     let key = Keys::One(b"key");
     let needs = [Need::User, Need::Writer, Need::Read(key), Need::Write(key), Need::Monitor, Need::Hold, Need::Root];
-    let met = ALL.split(' ').zip(needs).filter(|(_, need)| rights.judge(*need).is_ok());
+    let met = ALL.split(' ').zip(needs).filter(|(_, need)| rights.authorize(*need).is_ok());
     let met = Vec::from_iter(met.map(|(name, _)| name)).join(" ");
     assert!(rights.allows(Need::Nothing));
-    assert_eq!(rights.judge(Need::MonitorKeys), rights.judge(Need::Monitor).and(rights.judge(Need::Read(Keys::ALL))));
+    assert_eq!(
+        rights.authorize(Need::MonitorKeys),
+        rights.authorize(Need::Monitor).and(rights.authorize(Need::Read(Keys::ALL)))
+    );
     assert_eq!(rights.is_root(), met == ALL);
     met
 }
@@ -71,7 +74,7 @@ fn each_kind_of_caller_meets_its_needs_with_rights_off_and_on() {
 /// Shows a token beside root's certificate, to which it must never fall back.
 fn show(server: &Server, token: impl AsRef<[u8]>) -> Result<(), Refusal> {
     let caller = Caller { token: Some(copied(token)), ..caller(Port::Etcd, "admin") };
-    Rules::new(server.policy.clone()).rights_of(&caller).judge(Need::User)
+    Rules::new(server.policy.clone()).rights_of(&caller).authorize(Need::User)
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The judge against the model (J11, J14).
+//! The authorizer against the model (J11, J14).
 
 use std::collections::BTreeMap;
 
@@ -38,14 +38,14 @@ fn record(rng: &mut Rng) -> Vec<u8> {
 }
 
 #[test]
-fn the_judge_agrees_with_the_model_on_random_keys_ranges_and_records() {
+fn the_authorizer_agrees_with_the_model_on_random_keys_ranges_and_records() {
     let mut counts = BTreeMap::<&str, [u32; 2]>::new();
     for seed in 0..1000 {
         let rng = &mut Rng::new(seed);
         let (rules, model) = random_user(rng);
         let [main, etcd] = [Port::Main, Port::Etcd].map(|port| rules.rights_of(&caller(port, "u")));
         let mut check = |kind: &'static str, rights: &Rights, need: Need<'_>, expected: Option<bool>| {
-            let verdict = rights.judge(need);
+            let verdict = rights.authorize(need);
             let Some(expected) = expected else { return };
             assert_eq!(verdict.is_ok(), expected, "seed {seed}, {kind}: {need:?} under {model:?}");
             counts.entry(kind).or_default()[usize::from(expected)] += 1;
@@ -124,7 +124,7 @@ fn a_refusal_names_the_user_the_right_and_the_keys_and_is_short() {
         (Need::Read(Keys::ALL), "--all"),
         (Need::Root, "with a server's certificate is always root"),
     ] {
-        let text = rights.judge(need).unwrap_err().to_string();
+        let text = rights.authorize(need).unwrap_err().to_string();
         assert!(text.starts_with(&format!("{DENIED}the user \"u\" ")), "{text}");
         assert!(text.contains(words) && text.len() < 500, "{text}");
     }

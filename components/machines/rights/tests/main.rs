@@ -1,4 +1,4 @@
-//! The judge and the changes of a policy, on seeded random input.
+//! The authorizer and the changes of a policy, on seeded random input.
 
 #![allow(missing_docs, clippy::unwrap_used)]
 

@@ -20,9 +20,9 @@ fn a_put_is_refused_exactly_below_the_full_prefixes() {
             let put = [&b"p"[..], &word(&mut rng), &word(&mut rng)].concat();
             let full = policy.quotas.iter().filter(|(prefix, quota)| quota.is_full && put.starts_with(&prefix.0));
             let since = full.map(|(_, quota)| quota.since).min();
-            assert_eq!(rules.full_prefixes().judge(&put).is_err(), since.is_some(), "seed {seed}: {put:?}");
+            assert_eq!(rules.full_prefixes().check(&put).is_err(), since.is_some(), "seed {seed}: {put:?}");
             for start in 0..4 {
-                let is_refused = rules.full_prefixes().judge_begun(&put, start).is_err();
+                let is_refused = rules.full_prefixes().check_begun(&put, start).is_err();
                 assert_eq!(is_refused, since.is_some_and(|since| start >= since), "seed {seed}: {put:?} at {start}");
             }
         }

@@ -55,7 +55,7 @@ fn damaged_bytes_are_an_error_or_a_policy_that_works() {
         let rights = Rules::new(policy).rights_of(&caller(Port::Main, "u"));
         let (start, end) = (stored_key(rng), stored_key(rng));
         for need in [Need::Read(Keys::Range(&start, &end)), Need::Write(Keys::One(&start)), Need::Monitor] {
-            assert_eq!(rights.judge(need).is_ok(), rights.allows(need));
+            assert_eq!(rights.authorize(need).is_ok(), rights.allows(need));
         }
     }
     assert!(decoded > 1000, "{decoded}");

@@ -287,7 +287,7 @@ impl Scene {
         .await;
         assert!(put.send(&forger).await.is_refusal());
         let line = self.guarded.audited(&["refused", "reader", "127.0.0.1:", "/RawPut", "write", "app/key"]).await;
-        assert!(self.guarded.cluster.stores[LEADER].whole_log().contains(&line), "the receiver judges");
+        assert!(self.guarded.cluster.stores[LEADER].whole_log().contains(&line), "the receiver authorizes");
 
         let change = serde_json::to_string(&Change::AddRole { role: "audited".to_owned() }).unwrap();
         let reply = self.at(ADMIN, FOLLOWER).http("POST", "/raftyard/auth", &change).await;

@@ -1,4 +1,4 @@
-//! The requests of the main port whose messages are judged, and the ways in which each one can travel.
+//! The requests of the main port whose messages are authorized, and the ways in which each one can travel.
 
 use bytes::Bytes;
 use prost::Message;

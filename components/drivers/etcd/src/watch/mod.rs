@@ -28,5 +28,5 @@ mod stream;
 mod watchers;
 
 pub use self::hub::Hub;
-pub use self::stream::{WatchJudge, WatchStream};
+pub use self::stream::{WatchAuthorizer, WatchStream};
 pub use self::watchers::Memory;

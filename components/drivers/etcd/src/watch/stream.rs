@@ -56,7 +56,7 @@ enum Prepared {
 }
 
 /// The authorizer of a watch stream. It knows the rights of the stream's client (J7).
-pub trait WatchJudge: Send {
+pub trait WatchAuthorizer: Send {
     /// Returns whether the users or roles have changed since the last call. An error ends the stream.
     fn has_new_policy(&mut self) -> Result<bool, Error>;
 
@@ -92,7 +92,7 @@ pub struct WatchStream {
     requires_leader: bool,
     tick: Option<BoxFuture<'static, ()>>,
     ticks: u64,
-    judge: Option<Box<dyn WatchJudge>>,
+    authorizer: Option<Box<dyn WatchAuthorizer>>,
     /// The user against whose limit the watches count, if the stream has no authorizer.
     user: Option<Arc<str>>,
 }
@@ -118,7 +118,7 @@ impl WatchStream {
             requires_leader,
             tick: None,
             ticks: 0,
-            judge: None,
+            authorizer: None,
             user,
         }
     }
@@ -126,8 +126,8 @@ impl WatchStream {
     /// Sets the stream's authorizer. Each watch is then checked when it is created, and again after each change of
     /// users or roles: before its next event, or within a second.
     #[must_use]
-    pub fn judged(self, judge: Box<dyn WatchJudge>) -> Self {
-        Self { judge: Some(judge), ..self }
+    pub fn with_authorizer(self, authorizer: Box<dyn WatchAuthorizer>) -> Self {
+        Self { authorizer: Some(authorizer), ..self }
     }
 
     /// Waits for the next responses. The stream keeps no events between two calls, and a cancelled call loses none.
@@ -179,26 +179,27 @@ impl WatchStream {
         if let Some(position) = self.subscription.as_ref().and_then(Subscription::wake) {
             self.watchers.position = position;
         }
-        self.judge_again()?;
+        self.authorize_again()?;
         self.cancel_broken();
         let has_request = self.take_request(task)?;
         let has_followed = self.follow(&mut *memory);
         let has_opened = self.open(task)?;
         let has_caught_up = self.catch_up(task, memory);
         // Check the rights again: this step may have taken events that were written after a right was revoked.
-        self.judge_again()?;
+        self.authorize_again()?;
         self.answer_progress();
         let has_ticked = self.tick(task)?;
         Ok(has_request || has_followed || has_opened || has_caught_up || has_ticked)
     }
 
     /// Cancels the watchers that have lost their right to read, if the users or roles have changed.
-    fn judge_again(&mut self) -> Result<(), Error> {
-        let Some(judge) = &mut self.judge else { return Ok(()) };
-        let is_new = judge.has_new_policy()?;
+    fn authorize_again(&mut self) -> Result<(), Error> {
+        let Some(authorizer) = &mut self.authorizer else { return Ok(()) };
+        let is_new = authorizer.has_new_policy()?;
         if is_new {
             let all = self.watchers.all.iter();
-            let refused = Vec::from_iter(all.filter_map(|(id, watcher)| Some((*id, judge.refusal(&watcher.request)?))));
+            let refused =
+                Vec::from_iter(all.filter_map(|(id, watcher)| Some((*id, authorizer.refusal(&watcher.request)?))));
             refused.into_iter().for_each(|(id, reason)| self.watchers.expel(id, reason));
         }
         Ok(())
@@ -244,7 +245,7 @@ impl WatchStream {
     /// Validates a create request. Returns it in the form that a watcher keeps, or the reason for its refusal. This
     /// comes first, because a refused request must not open a reader.
     fn examine(&self, mut request: WatchCreateRequest) -> Result<WatchCreateRequest, String> {
-        if let Some(reason) = self.judge.as_ref().and_then(|judge| judge.refusal(&request)) {
+        if let Some(reason) = self.authorizer.as_ref().and_then(|authorizer| authorizer.refusal(&request)) {
             return Err(reason);
         }
         // Copy the keys: the request's bytes may be a slice that keeps a large buffer in memory.
@@ -316,10 +317,10 @@ impl WatchStream {
     /// reached.
     fn admit(&mut self, request: WatchCreateRequest, present: i64) -> Result<i64, (EtcdFailure, String)> {
         // The client's rights may have changed while the request waited for its timestamp.
-        if let Some(reason) = self.judge.as_ref().and_then(|judge| judge.refusal(&request)) {
+        if let Some(reason) = self.authorizer.as_ref().and_then(|authorizer| authorizer.refusal(&request)) {
             return Err((EtcdFailure::Refused, reason));
         }
-        let user = self.judge.as_ref().map_or(self.user.as_ref(), |judge| judge.user());
+        let user = self.authorizer.as_ref().map_or(self.user.as_ref(), |authorizer| authorizer.user());
         let permit = self.hub.permit(user, request.key.len() + request.range_end.len()).map_err(|denial| {
             let most = self.hub.watchers.most();
             let full = format!("this server has room for {most} watches: use another one, or raise etcd.max-watchers");

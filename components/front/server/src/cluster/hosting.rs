@@ -13,7 +13,7 @@ use observe::{CoordinatorMetrics, Registry};
 use proto::cluster::policies_server::PoliciesServer;
 use proto::metapb;
 use runtime::clock::{Clock, SystemWallClock};
-use services::access::Judge;
+use services::access::Authorizer;
 use services::pd::PdServices;
 use slog::{Logger, o};
 use store::Engines;
@@ -39,7 +39,7 @@ pub(crate) struct Parts<'a> {
     /// The store's clock.
     pub(crate) clock: &'a Arc<dyn Clock>,
     pub(crate) security: &'a Security,
-    pub(crate) judge: &'a Judge,
+    pub(crate) authorizer: &'a Authorizer,
     /// The store's copy, from its file.
     pub(crate) policy: Option<PolicyRecord>,
     /// Whether the main port and the status port both listen on loopback.

@@ -18,7 +18,7 @@ use coordinator::discovery::{Decision, deliver};
 use metadata::{Change, CoordinatorError, FirstRecords, Reply};
 use net::Security;
 use serde_json::json;
-use services::access::Judge;
+use services::access::Authorizer;
 use slog::{Logger, info};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{sleep, timeout};
@@ -70,7 +70,7 @@ impl MoveIn {
     }
 
     /// Waits until the coordinator is sealed, and sends its records to the first voters until one of them leads.
-    pub(crate) async fn deliver(self: Arc<Self>, executor: TokioExecutor, judge: Judge) {
+    pub(crate) async fn deliver(self: Arc<Self>, executor: TokioExecutor, authorizer: Authorizer) {
         let sealed = loop {
             match self.coordinator.sealed() {
                 Some(sealed) => break sealed,
@@ -78,7 +78,7 @@ impl MoveIn {
             }
         };
         // Before the stores take over: they may get users, and would not tell this process (J18).
-        judge.set_member(false);
+        authorizer.set_member(false);
         info!(self.logger, "the coordinator is sealed, and moves into the stores"; "voters" => ?voter_addresses(&sealed));
         let decision = Decision::from(FirstRecords::clone(&sealed));
         let (leader, _) = deliver(&GrpcWire::new(self.security.clone()), &executor, &decision, &self.logger).await;

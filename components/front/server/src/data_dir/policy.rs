@@ -1,4 +1,4 @@
-//! A store's copy of the policy (J6). It is a file, because the status port judges before the engines are open.
+//! A store's copy of the policy (J6). It is a file, because the status port checks rights before the engines are open.
 
 use std::path::Path;
 use std::{fs, io};

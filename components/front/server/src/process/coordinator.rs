@@ -106,7 +106,7 @@ async fn start(
     runtime: &NodeRuntime,
 ) -> Result<Started<CoordinatorRole>, NodeError> {
     let settings = &config.coordinator;
-    let Opening { ports, listener, security, judge, guard, starting, shown, started, logger, .. } =
+    let Opening { ports, listener, security, authorizer, guard, starting, shown, started, logger, .. } =
         Opening::new(NodeRole::Coordinator, config, registry, logger, runtime).await?;
     let own = AdminClient::new(vec![ports.address.clone()], STATUS_TIMEOUT).secured(security.clone());
     let cluster_watch = Arc::new(Watch::new(&own, Vec::new));
@@ -176,12 +176,12 @@ async fn start(
     });
     let move_in = MoveIn::new(coordinator.clone(), security.clone(), logger.clone());
     let move_in_routes = move_in.routes(guard.clone());
-    judge.set_member(true);
+    authorizer.set_member(true);
     let executor = TokioExecutor::new(runtime.handle().clone(), inside.clock.clone());
-    runtime.spawn(Arc::clone(&move_in).deliver(executor, judge.clone()));
+    runtime.spawn(Arc::clone(&move_in).deliver(executor, authorizer.clone()));
     let services = PdServices::new(coordinator, member, inside).succeeded_by(move || move_in.successor());
     let routes = http::pd::routes(&services, Some(Arc::clone(&source)), guard).into_axum_router().merge(move_in_routes);
-    let routes = access::guard(routes.into(), &judge);
+    let routes = access::guard(routes.into(), &authorizer);
     let metrics = ConnectionMetrics::new(registry, None);
     let port = Port::new(listener, Bounds::clients(), security, metrics, logger.clone());
     runtime.serve("grpc", services::port::serve(Settings::default(), routes, Box::pin(port.into_stream())), &logger);

@@ -11,7 +11,7 @@ use futures::stream;
 use net::{Bounds, Port};
 use observe::ConnectionMetrics;
 use serde_json::json;
-use services::access::{Judge, guard};
+use services::access::{Authorizer, guard};
 use services::port::Settings;
 use slog::Logger;
 use tokio::net::TcpListener;
@@ -33,15 +33,20 @@ pub(super) fn serve(
     routes: Routes,
     cluster: Option<ClusterId>,
     listener: &TcpListener,
-    judge: &Judge,
+    authorizer: &Authorizer,
     runtime: &NodeRuntime,
     logger: &Logger,
 ) -> io::Result<oneshot::Sender<()>> {
     // The store's server goes on with the same socket.
     let listener = std::net::TcpListener::from(listener.as_fd().try_clone_to_owned()?);
     let listener = TcpListener::from_std(listener)?;
-    let port =
-        Port::new(listener, Bounds::clients(), judge.security().clone(), ConnectionMetrics::default(), logger.clone());
+    let port = Port::new(
+        listener,
+        Bounds::clients(),
+        authorizer.security().clone(),
+        ConnectionMetrics::default(),
+        logger.clone(),
+    );
     // Another store would read an answer in HTTP as a huge frame. It connects again.
     let port = port.diverting(transport::PREFACE, Arc::new(|_, _| Box::pin(async {})));
     let (end, ended) = oneshot::channel();
@@ -67,9 +72,9 @@ pub(super) fn serve(
         }
     };
     let routes = routes.into_axum_router().fallback(refuse);
-    let admission = Some(judge.admission(rights::Port::Main, Bounds::clients().connections));
+    let admission = Some(authorizer.admission(rights::Port::Main, Bounds::clients().connections));
     let settings = Settings { admission, ..Settings::default() };
-    let serving = services::port::serve(settings, guard(routes.into(), judge), Box::pin(incoming));
+    let serving = services::port::serve(settings, guard(routes.into(), authorizer), Box::pin(incoming));
     runtime.spawn(async {
         let _ends_with_the_last_connection = serving.await;
     });

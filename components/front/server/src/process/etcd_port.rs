@@ -13,7 +13,7 @@ use net::{Bounds, Port, Security};
 use observe::metrics::etcd::EtcdMetrics;
 use observe::prometheus::IntGauge;
 use observe::{ConnectionMetrics, LeaseMetrics, Registry};
-use services::access::Judge;
+use services::access::Authorizer;
 use services::activity::Activity;
 use services::etcd::{Member, routes};
 use services::kv::SharedBounds;
@@ -71,7 +71,7 @@ pub(super) struct EtcdParts<'a> {
     pub(super) bounds: SharedBounds,
     pub(super) activity: Arc<Activity>,
     pub(super) security: Security,
-    pub(super) judge: &'a Judge,
+    pub(super) authorizer: &'a Authorizer,
     pub(super) admin: &'a AdminClient,
     pub(super) connections: ConnectionMetrics,
     pub(super) used_bytes: IntGauge,
@@ -100,7 +100,7 @@ impl EtcdPort {
             bounds,
             activity,
             security,
-            judge,
+            authorizer,
             admin,
             connections,
             used_bytes,
@@ -127,8 +127,15 @@ impl EtcdPort {
         let front = Front::start(client, settings, metrics, logger.clone());
         let guard = Guard::new([config.etcd.addr.as_str(), &self.address]);
         let member = Member::start(front, config.etcd.version.clone(), store.clone(), pd.clone(), used_bytes);
-        let (routes, shortcut) =
-            routes(Arc::clone(&member), bounds, guard, judge.clone(), admin.clone(), activity, config.etcd.max_leases);
+        let (routes, shortcut) = routes(
+            Arc::clone(&member),
+            bounds,
+            guard,
+            authorizer.clone(),
+            admin.clone(),
+            activity,
+            config.etcd.max_leases,
+        );
         // A client of the gateway says nothing while it watches, and HTTP/1 has no probe of its own.
         let are_probed = probe_connections(&self.listener);
         if !are_probed {
@@ -149,7 +156,7 @@ impl EtcdPort {
             ping_interval: PING_INTERVAL,
             ping_timeout: PING_TIMEOUT,
             shortcut: Some(shortcut),
-            admission: Some(judge.admission(rights::Port::Etcd, Bounds::clients().connections)),
+            admission: Some(authorizer.admission(rights::Port::Etcd, Bounds::clients().connections)),
         };
         let connections = port.into_stream().take_until(member.stopped()).boxed();
         let serving = services::port::serve(settings, routes, connections);

@@ -8,7 +8,7 @@ use net::Security;
 use observe::{LevelControl, Registry};
 use runtime::clock::{SystemWallClock, WallClock};
 use serde_json::Value;
-use services::access::Judge;
+use services::access::Authorizer;
 use slog::{Logger, info, o, warn};
 use store::{Engines, RunningStore, StopProgress};
 use tokio::net::TcpListener;
@@ -30,8 +30,8 @@ pub(super) struct Opening {
     /// The main port, which does not serve yet.
     pub(super) listener: TcpListener,
     pub(super) security: Security,
-    pub(super) judge: Judge,
-    /// The store's copy, which the judge has already.
+    pub(super) authorizer: Authorizer,
+    /// The store's copy, which the authorizer has already.
     pub(super) policy: Option<PolicyRecord>,
     pub(super) guard: Guard,
     pub(super) starting: Arc<Starting>,
@@ -81,8 +81,8 @@ impl Opening {
         let starting = Starting::new(registry.clone(), shown.clone(), started);
         let guard = Guard::new([place.addr, place.status_addr, &address, &status_address]);
         let status = StatusPort::new(starting.clone(), Router::new(), guard.clone());
-        let judge = Judge::new(security.clone(), logger.clone());
-        judge.set_loopback(is_loopback);
+        let authorizer = Authorizer::new(security.clone(), logger.clone());
+        authorizer.set_loopback(is_loopback);
         // Before any port answers (J6).
         if let Some(policy) = policy {
             if policy.enabled && !security.is_encrypted() {
@@ -91,14 +91,14 @@ impl Opening {
                     "rights are on, but this server has no TLS: each caller of its main port and its status port is root"
                 );
             }
-            judge.install(policy);
+            authorizer.install(policy);
         }
-        runtime.serve("status", status.clone().serve(status_listener, judge.clone(), logger.clone()), &logger);
+        runtime.serve("status", status.clone().serve(status_listener, authorizer.clone(), logger.clone()), &logger);
         Ok(Self {
             ports: Ports { address, status_address, status, is_loopback },
             listener,
             security,
-            judge,
+            authorizer,
             policy: record,
             guard,
             starting,

@@ -222,7 +222,7 @@ async fn start(
     through: &Through<'_>,
 ) -> Result<Started<StoreRole>, NodeError> {
     let server = &config.server;
-    let Opening { ports, listener, security, judge, policy, guard, starting, shown, started, .. } =
+    let Opening { ports, listener, security, authorizer, policy, guard, starting, shown, started, .. } =
         Opening::new(NodeRole::Store, config, registry, logger, runtime).await?;
     let etcd_port = EtcdPort::listen(config).await?;
     let etcd_address = etcd_port.as_ref().map(|port| port.address.clone());
@@ -241,7 +241,7 @@ async fn start(
         pd_config.endpoints.extend(others.filter(|other| !endpoints.contains(other) && *other != ports.address));
     }
     if sets_aside {
-        let refusing = early_port::serve(Routes::default(), own_cluster, &listener, &judge, runtime, logger);
+        let refusing = early_port::serve(Routes::default(), own_cluster, &listener, &authorizer, runtime, logger);
         let _refusing = refusing.map_err(|source| NodeError::Listen { address: ports.address.clone(), source })?;
         let steps =
             Shut { dir: data_dir, address: &ports.address, config: pd_config.clone(), starting: &starting, logger };
@@ -269,7 +269,7 @@ async fn start(
         description: &description,
         clock: &clock,
         security: &security,
-        judge: &judge,
+        authorizer: &authorizer,
         policy,
         is_loopback: ports.is_loopback,
         guard,
@@ -281,7 +281,7 @@ async fn start(
     let survey = SurveyService::new(engines.clone(), description.clone(), Arc::clone(&addresses), hosted.clone());
     let routes = routes.add_service(survey.into_server());
     // Others may be waiting for this store: a founder for its seeds, or a new coordinator for a survey.
-    let early = early_port::serve(routes.clone(), own_cluster, &listener, &judge, runtime, logger);
+    let early = early_port::serve(routes.clone(), own_cluster, &listener, &authorizer, runtime, logger);
     let early = early.map_err(|source| NodeError::Listen { address: ports.address.clone(), source })?;
     let joiner = Joiner {
         data_dir,
@@ -365,7 +365,7 @@ async fn start(
             data_dir: &config.server.data_dir,
             txn: config.txn.clone(),
             history_bytes: config.etcd.history_bytes,
-            judge: judge.clone(),
+            authorizer: authorizer.clone(),
             bridge: services.bridge.clone(),
         }
         .attach(&handle, &pd, config.gc)
@@ -408,7 +408,7 @@ async fn start(
         config.kv_config(),
         Arc::clone(&metrics),
         Arc::clone(&activity),
-        judge.clone(),
+        authorizer.clone(),
     );
     handle.attach_slow_log(activity.slow_log());
     services.bridge.report_to(&activity);
@@ -424,7 +424,7 @@ async fn start(
             pd: &pd,
             bounds: kv.bounds(),
             activity: Arc::clone(&activity),
-            judge: &judge,
+            authorizer: &authorizer,
             admin: &cluster,
             security: security.clone(),
             connections: connections.clone(),
@@ -460,10 +460,10 @@ async fn start(
         .add_service(notices::service(handle.clone(), pd.clone(), Arc::clone(&clock), Arc::clone(&activity)))
         .add_service(transport.service())
         .add_service(transport.snapshot_service());
-    let routes = access::guard(routes, &judge);
+    let routes = access::guard(routes, &authorizer);
     let port = Port::new(listener, Bounds::clients(), security, connections, logger.clone());
-    let port = transport.serve(port.gated(judge.raft_gate()));
-    let admission = Some(judge.admission(rights::Port::Main, Bounds::clients().connections));
+    let port = transport.serve(port.gated(authorizer.raft_gate()));
+    let admission = Some(authorizer.admission(rights::Port::Main, Bounds::clients().connections));
     let settings = Settings { window_bytes: config.connection_window_bytes(), admission, ..Settings::default() };
     let serving = services::port::serve(settings, routes, Box::pin(port.into_stream()));
     runtime.serve("grpc", serving, &logger);

@@ -14,7 +14,7 @@ use mvcc::LockBounds;
 use observe::Registry;
 use observe::metrics::txn::{LeaseMetrics, TxnMetrics};
 use runtime::clock::Clock;
-use services::access::Judge;
+use services::access::Authorizer;
 use services::kv::{Transactions, TxnDependencies, links_of_transactions};
 use services::pd::StoreOracle;
 use services::pd::bridge::Bridge;
@@ -46,7 +46,7 @@ pub(super) struct Attachment<'a> {
     pub(super) data_dir: &'a Path,
     pub(super) txn: TxnConfig,
     pub(super) history_bytes: u64,
-    pub(super) judge: Judge,
+    pub(super) authorizer: Authorizer,
     pub(super) bridge: Bridge,
 }
 
@@ -68,7 +68,7 @@ impl Attachment<'_> {
             lock_bounds: self.lock_bounds,
             config: self.txn,
             life_time: config.life_time(),
-            judge: self.judge,
+            authorizer: self.authorizer,
         };
         let transactions = Transactions::attach(store, dependencies);
         let started =

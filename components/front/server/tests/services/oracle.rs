@@ -88,7 +88,7 @@ pub fn attach(store: &StoreHandle, clock: MonotonicClock, oracle: &TestOracle, r
         lock_bounds: Default::default(),
         config: Default::default(),
         life_time: GcConfig::default().life_time,
-        judge: services::access::Judge::new(net::Security::plain(), observe::discard_logger()),
+        authorizer: services::access::Authorizer::new(net::Security::plain(), observe::discard_logger()),
     };
     let transactions = Transactions::attach(store, dependencies);
     transactions.start(GcConfig { walks: false, ..GcConfig::default() }, &observe::discard_logger());

@@ -197,7 +197,7 @@ impl TestStore {
         let metrics = Arc::new(ServerMetrics::new(&Registry::new(), StoreId(STORE)));
         let activity = Activity::new(0, Arc::new(MonotonicClock::new()), observe::discard_logger());
         let service =
-            TikvService::new(self.handle.clone(), splits, None, KvConfig::default(), metrics, activity, judge());
+            TikvService::new(self.handle.clone(), splits, None, KvConfig::default(), metrics, activity, authorizer());
         let (listener, address) = listen().await;
         let server = Server::builder().add_routes(service.add_to(Routes::default(), Some(forwarder)));
         tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
@@ -275,7 +275,7 @@ async fn serve(
     handle.attach_split_ids(Arc::new(ids));
     let splits = Splits::new(handle.clone(), SplitRequests::default(), None, observe::discard_logger());
     let activity = Activity::new(0, Arc::new(MonotonicClock::new()), observe::discard_logger());
-    let service = TikvService::new(handle.clone(), splits.clone(), transactions, kv, metrics, activity, judge());
+    let service = TikvService::new(handle.clone(), splits.clone(), transactions, kv, metrics, activity, authorizer());
     let config = serde_json::json!({ "raftstore": { "pollers": 1 } });
     let source =
         Arc::new(StoreStatus::new(handle.clone(), registry.clone(), differing, config, "8.5.6", 1_700_000_000));
@@ -286,7 +286,7 @@ async fn serve(
         let serving = server.serve_with_incoming(TcpListenerStream::new(grpc_listener));
         let status = StatusPort::new(source, operations, server::http::Guard::default()).serve(
             http_listener,
-            services::access::Judge::new(net::Security::plain(), observe::discard_logger()),
+            services::access::Authorizer::new(net::Security::plain(), observe::discard_logger()),
             observe::discard_logger(),
         );
         tokio::select! {
@@ -330,6 +330,6 @@ pub fn kind(error: &Option<Box<errorpb::Error>>) -> &'static str {
     }
 }
 
-fn judge() -> services::access::Judge {
-    services::access::Judge::new(net::Security::default(), observe::discard_logger())
+fn authorizer() -> services::access::Authorizer {
+    services::access::Authorizer::new(net::Security::default(), observe::discard_logger())
 }

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use rights::{Denial, Port, Share, Shares};
 use tokio::sync::Notify;
 
-use super::{Access, Judge};
+use super::{Access, Authorizer};
 
 /// Anonymous connections can always use the port's limit divided by this number.
 const SHARE_OF_STRANGERS: usize = 16;
@@ -33,7 +33,7 @@ const STRANGERS: &str = "too many connections have no user: log in, or ask for `
 
 /// The connections of one port.
 struct Connections {
-    judge: Judge,
+    authorizer: Authorizer,
     port: Port,
     shares: Shares,
     strangers: Mutex<Strangers>,
@@ -77,15 +77,15 @@ struct Place {
     stranger: Option<(Option<IpAddr>, u64)>,
 }
 
-impl Judge {
+impl Authorizer {
     /// Returns the function that admits or refuses each new connection of a port. The port takes at most `most`
     /// connections.
     pub fn admission(&self, port: Port, most: usize) -> crate::port::Admission {
         let shares = Shares::new(if port == Port::Etcd { "etcd connections" } else { "connections" }, most);
         self.report(&shares);
-        let connections = Arc::new(Connections { judge: self.clone(), port, shares, strangers: Mutex::default() });
+        let connections = Arc::new(Connections { authorizer: self.clone(), port, shares, strangers: Mutex::default() });
         Arc::new(move |connection| {
-            let access = connections.judge.access(connection.at_port(port), Uri::from_static("/"));
+            let access = connections.authorizer.access(connection.at_port(port), Uri::from_static("/"));
             let login = connection.notes::<Login>();
             login.connections.get_or_init(|| Arc::clone(&connections));
             let place = connections.enter(connections.holder(&access, login.user.get()), &access, &login)?;
@@ -107,7 +107,7 @@ pub(crate) fn claim_connection(extensions: &Extensions, user: &Arc<str>) -> Resu
     if login.user.get().is_some() {
         return Ok(());
     }
-    let access = connections.judge.access(connection.at_port(connections.port), Uri::from_static("/"));
+    let access = connections.authorizer.access(connection.at_port(connections.port), Uri::from_static("/"));
     let holder = connections.holder(&access, Some(user));
     if holder != connections.holder(&access, None) {
         connections.take(&holder, &access)?;
@@ -120,7 +120,7 @@ pub(crate) fn claim_connection(extensions: &Extensions, user: &Arc<str>) -> Resu
 impl Connections {
     /// Returns for whom a connection counts. This uses the server's copy of the policy, even if that may be outdated.
     fn holder(&self, access: &Access, login: Option<&Arc<str>>) -> Holder {
-        let rules = self.judge.rules();
+        let rules = self.authorizer.rules();
         if !rules.policy().enabled {
             return Holder::Root;
         }
@@ -153,7 +153,7 @@ impl Connections {
         if holder != Holder::Stranger {
             return Ok(Place { connections, _share: self.take(&holder, access)?, holder, stranger: None });
         }
-        let has_passwords = || self.judge.rules().policy().users.values().any(|user| user.password.is_some());
+        let has_passwords = || self.authorizer.rules().policy().users.values().any(|user| user.password.is_some());
         let may_log_in = self.port == Port::Etcd && has_passwords();
         let share = if may_log_in { self.shares.take(Some(&NO_LOGIN.into()), 1).ok() } else { None };
         let machine = access.caller().and_then(|caller| Some(caller.address?.ip()));

@@ -18,7 +18,7 @@ use rights::{Caller, Need, Port};
 use tonic::Status;
 use tonic::service::Routes;
 
-use super::{Access, Judge, denied, table};
+use super::{Access, Authorizer, denied, table};
 use crate::failure::failure;
 
 /// This header marks a request that a server has forwarded to the coordinator's leader. Its value is the cluster's id.
@@ -27,11 +27,11 @@ pub(crate) const FORWARDED: &str = "raftyard-forwarded";
 pub(crate) const CALLER: &str = "raftyard-caller";
 
 /// Puts the authorization before all routes. Without TLS all callers are root, so the routes stay as they are.
-pub fn guard(routes: Routes, judge: &Judge) -> Routes {
-    if !judge.security().is_encrypted() {
+pub fn guard(routes: Routes, authorizer: &Authorizer) -> Routes {
+    if !authorizer.security().is_encrypted() {
         return routes;
     }
-    routes.into_axum_router().layer(from_fn_with_state(judge.clone(), check)).into()
+    routes.into_axum_router().layer(from_fn_with_state(authorizer.clone(), check)).into()
 }
 
 /// Returns the value of [`CALLER`] for a request that this server forwards.
@@ -45,7 +45,7 @@ pub(super) fn decode_caller(header: &HeaderValue) -> Option<Caller> {
     serde_json::from_slice(&BASE64_STANDARD.decode(header).ok()?).ok()
 }
 
-impl Judge {
+impl Authorizer {
     /// Finds the caller of a request at the main port, which may be forwarded, and returns its rights. Refuses nothing
     /// yet.
     pub fn access_at_main(&self, request: &Request) -> Access {
@@ -63,38 +63,38 @@ impl Judge {
     }
 }
 
-async fn check(State(judge): State<Judge>, mut request: Request, next: Next) -> Response {
+async fn check(State(authorizer): State<Authorizer>, mut request: Request, next: Next) -> Response {
     if let Some(connection) = request.extensions().get() {
-        judge.note(connection);
+        authorizer.note(connection);
     }
-    let access = judge.access_at_main(&request);
+    let access = authorizer.access_at_main(&request);
     let need = table::need(Port::Main, request.method(), request.uri().path());
-    if let Err(refusal) = access.judge(need) {
+    if let Err(refusal) = access.authorize(need) {
         return failure(request.headers(), &denied(refusal));
     }
     access.audit_command(request.method());
     if need != Need::Nothing && !access.is_store() {
-        request = request.map(|body| Body::new(Judged { body, access: access.clone(), need }));
+        request = request.map(|body| Body::new(AuthorizedBody { body, access: access.clone(), need }));
     }
     request.extensions_mut().insert(access);
     next.run(request).await
 }
 
 /// A request's body that is authorized again at each frame, because a stream may outlive its caller's rights (J7).
-struct Judged {
+struct AuthorizedBody {
     body: Body,
     access: Access,
     need: Need<'static>,
 }
 
-impl hyper::body::Body for Judged {
+impl hyper::body::Body for AuthorizedBody {
     type Data = Bytes;
     type Error = Box<dyn std::error::Error + Send + Sync>;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
         self.access.refresh();
-        let verdict: Result<(), Status> = self.access.judge(self.need).map_err(denied);
+        let verdict: Result<(), Status> = self.access.authorize(self.need).map_err(denied);
         Poll::Ready(frame.map(|frame| {
             verdict?;
             frame.map_err(axum::Error::into_inner)

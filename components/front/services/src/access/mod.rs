@@ -4,11 +4,11 @@
 //! *policy* of users and roles must hold on all these ways. Otherwise a key that one port protects could be read at
 //! another port.
 //!
-//! The authorizer, [`Judge`], has the server's copy of the policy. A check has two steps. For example, the user `shop`
-//! sends a Put of `blog/1` to the etcd port. First the port asks the authorizer to [admit](Judge::admit) the request by
-//! its URL path. That gives an [`Access`], which holds the caller's rights. Then the service checks the keys of each
-//! message against the `Access`, and refuses the Put if `shop` may not write that key. A *need* is the permission that
-//! a path or a key demands. "Rights are on" means that authentication is enabled.
+//! The authorizer, [`Authorizer`], has the server's copy of the policy. A check has two steps. For example, the user
+//! `shop` sends a Put of `blog/1` to the etcd port. First the port asks the authorizer to [admit](Authorizer::admit)
+//! the request by its URL path. That gives an [`Access`], which holds the caller's rights. Then the service checks the
+//! keys of each message against the `Access`, and refuses the Put if `shop` may not write that key. A *need* is the
+//! permission that a path or a key demands. "Rights are on" means that authentication is enabled.
 //!
 //! Invariants:
 //! - Only root may use a path that `table` does not list.
@@ -16,12 +16,12 @@
 //! - Each refusal for a lack of rights leaves a line in the audit log.
 //! - A check never waits, and never asks another process. So it also works without the coordinator (J6).
 //!
-//! Reading order: this file, `judge`, `table`, `guard`, `audit`, `origin`, `connections`.
+//! Reading order: this file, `authorizer`, `table`, `guard`, `audit`, `origin`, `connections`.
 
 mod audit;
+mod authorizer;
 mod connections;
 mod guard;
-mod judge;
 mod origin;
 mod table;
 
@@ -33,10 +33,10 @@ use rights::{Caller, Denial, Need, Refusal, Rights, Secret, Share, Shares};
 use ring::rand::{SystemRandom, generate};
 use tonic::{Code, Status};
 
+pub use self::authorizer::Authorizer;
 pub(crate) use self::connections::claim_connection;
 pub use self::guard::guard;
 pub(crate) use self::guard::{CALLER, FORWARDED, caller_header};
-pub use self::judge::Judge;
 pub(crate) use self::origin::{Client, note_origin};
 
 /// The caller of a request, with its rights under one version of the policy. Cheap to clone.
@@ -47,7 +47,7 @@ pub(crate) use self::origin::{Client, note_origin};
 pub struct Access(Option<Arc<Admitted>>, Option<Arc<Client>>);
 
 struct Admitted {
-    judge: Judge,
+    authorizer: Authorizer,
     caller: Caller,
     call: Uri,
     rights: Rights,
@@ -79,8 +79,8 @@ impl Access {
     }
 
     /// Returns the authorizer that has admitted the caller.
-    pub fn issuer(&self) -> Option<&Judge> {
-        Some(&self.0.as_ref()?.judge)
+    pub fn issuer(&self) -> Option<&Authorizer> {
+        Some(&self.0.as_ref()?.authorizer)
     }
 
     /// Returns whether a store makes the request for itself, and not for a client (J2). Without a known caller, that is
@@ -94,8 +94,8 @@ impl Access {
     /// # Errors
     /// Why the caller lacks the permission. The refusal is also written to the audit log.
     #[inline]
-    pub fn judge(&self, need: Need<'_>) -> Result<(), Refusal> {
-        self.rights().judge(need).inspect_err(|refusal| {
+    pub fn authorize(&self, need: Need<'_>) -> Result<(), Refusal> {
+        self.rights().authorize(need).inspect_err(|refusal| {
             // If this server does not know the policy, the caller has done nothing wrong. So that is not audited.
             if *refusal != Refusal::UnknownPolicy {
                 self.audit_refusal(refusal);
@@ -108,9 +108,9 @@ impl Access {
     pub(crate) fn take(&self, shares: &Shares, count: usize) -> Result<Share, Denial> {
         let user = self.rights().limited_user();
         if user.is_some()
-            && let Some(judge) = self.issuer()
+            && let Some(authorizer) = self.issuer()
         {
-            judge.report(shares);
+            authorizer.report(shares);
         }
         let share = shares.take(user, count);
         if user.is_some() && share.is_err() {
@@ -125,8 +125,10 @@ impl Access {
     /// message, because the stream may outlive its caller's rights (J7).
     #[inline]
     pub fn refresh(&mut self) -> bool {
-        let Some(old) = self.0.as_ref().filter(|old| old.generation != old.judge.generation()) else { return false };
-        self.0 = old.judge.access(old.caller.clone(), old.call.clone()).0;
+        let Some(old) = self.0.as_ref().filter(|old| old.generation != old.authorizer.generation()) else {
+            return false;
+        };
+        self.0 = old.authorizer.access(old.caller.clone(), old.call.clone()).0;
         true
     }
 
@@ -142,16 +144,16 @@ impl Access {
 
     /// Waits until the policy changes, and then computes the rights again.
     pub async fn changed(&mut self) {
-        let Some(mut policies) = self.issuer().map(Judge::subscribe) else { return std::future::pending().await };
+        let Some(mut policies) = self.issuer().map(Authorizer::subscribe) else { return std::future::pending().await };
         while !self.refresh() {
-            let _the_judge_lives = policies.changed().await;
+            let _the_authorizer_lives = policies.changed().await;
         }
     }
 
     /// Waits until the caller lacks the permission `need`, and returns the refusal. Returns at once if it lacks it now.
     pub async fn revoked(mut self, need: Need<'_>) -> Refusal {
         loop {
-            match self.judge(need) {
+            match self.authorize(need) {
                 Ok(()) => self.changed().await,
                 Err(refusal) => return refusal,
             }
@@ -160,7 +162,7 @@ impl Access {
 
     /// Writes a refusal or a failed login to the audit log, which sums up repeats.
     pub fn audit_refusal(&self, cause: &dyn Display) {
-        self.0.iter().for_each(|admitted| admitted.judge.audit().refusal(admitted, cause));
+        self.0.iter().for_each(|admitted| admitted.authorizer.audit().refusal(admitted, cause));
     }
 
     /// Writes an admitted request to the audit log if it is an administrator's command. That is a POST or DELETE of
@@ -172,18 +174,18 @@ impl Access {
         let is_grpc = own.call.path().bytes().skip(1).find(|byte| matches!(byte, b'.' | b'/')) == Some(b'.');
         let is_command = !is_grpc && matches!(*method, Method::POST | Method::DELETE);
         if is_command && own.caller.identity.certificate().is_some() {
-            own.judge.audit().command(own, method.as_str());
+            own.authorizer.audit().command(own, method.as_str());
         }
     }
 
     /// Writes to the audit log that the caller reads the hashes of all passwords.
     pub fn audit_reading(&self) {
-        self.0.iter().for_each(|admitted| admitted.judge.audit().command(admitted, "GET with hashes"));
+        self.0.iter().for_each(|admitted| admitted.authorizer.audit().command(admitted, "GET with hashes"));
     }
 
     /// Writes a change of the policy to the audit log.
     pub fn audit_change(&self, change: &dyn Display) {
-        self.0.iter().for_each(|admitted| admitted.judge.audit().change(admitted, change));
+        self.0.iter().for_each(|admitted| admitted.authorizer.audit().change(admitted, change));
     }
 }
 

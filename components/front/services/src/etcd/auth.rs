@@ -15,7 +15,7 @@ use tonic::Code::{FailedPrecondition, InvalidArgument, Unknown};
 
 use super::logins::{Logins, Machine};
 use super::needs::{Check, NO_NAME, auth_error};
-use crate::access::{Access, Judge};
+use crate::access::{Access, Authorizer};
 
 /// A change of the policy waits at most `COPY_TIMEOUT` for the next policy to reach this server. The change fails after
 /// `MAX_VAIN_WAITS` waits in which none came.
@@ -37,7 +37,7 @@ type Changed = Result<pb::HeaderResponse, Error>;
 
 pub(super) struct Auth {
     front: Front,
-    pub(super) judge: Judge,
+    pub(super) authorizer: Authorizer,
     admin: AdminClient,
     logins: Logins,
     /// Lets the changes of this server run one at a time. Each is a compare-and-swap on the policy's revision, so
@@ -46,8 +46,8 @@ pub(super) struct Auth {
 }
 
 impl Auth {
-    pub(super) fn new(front: Front, judge: Judge, admin: AdminClient) -> Self {
-        Self { front, judge, admin, logins: Logins::new(), turn: Mutex::default() }
+    pub(super) fn new(front: Front, authorizer: Authorizer, admin: AdminClient) -> Self {
+        Self { front, authorizer, admin, logins: Logins::new(), turn: Mutex::default() }
     }
 
     /// Returns the cluster version, which decides the algorithm for the hashes of new passwords.
@@ -58,15 +58,15 @@ impl Auth {
     /// Checks a user's password, and returns its token (J16).
     pub(super) async fn log_in(&self, access: &Access, login: pb::AuthenticateRequest) -> Result<String, Error> {
         let pb::AuthenticateRequest { name, password } = login;
-        if !self.judge.rules().policy().enabled {
+        if !self.authorizer.rules().policy().enabled {
             return Err(NOT_ENABLED);
         }
-        let stored = self.judge.rules().policy().users.get(&name).and_then(|user| user.password);
+        let stored = self.authorizer.rules().policy().users.get(&name).and_then(|user| user.password);
         let attempt = Attempt { access, user: stored.map(|_| name.as_str()) };
         let fits =
             self.logins.fits(machine(access), &name, password, stored.unwrap_or(Password::decoy(self.level()))).await?;
         // The password may have changed while the hash was computed. The old password must not get the new token.
-        let rules = self.judge.rules();
+        let rules = self.authorizer.rules();
         let token = match rules.policy().users.get(&name).map(|user| user.password) {
             Some(None) => Err(NO_PASSWORD),
             Some(present) if fits && present == stored => rules.policy().token_of(&name).ok_or(WRONG_LOGIN),
@@ -76,29 +76,29 @@ impl Auth {
     }
 
     pub(super) fn status(&self) -> pb::AuthStatusResponse {
-        let Policy { enabled, revision, .. } = *self.judge.rules().policy();
+        let Policy { enabled, revision, .. } = *self.authorizer.rules().policy();
         pb::AuthStatusResponse { header: self.front.header(), enabled, auth_revision: revision }
     }
 
     pub(super) fn users(&self) -> pb::AuthUserListResponse {
-        let users = self.judge.rules().policy().users.keys().cloned().collect();
+        let users = self.authorizer.rules().policy().users.keys().cloned().collect();
         pb::AuthUserListResponse { header: self.front.header(), users }
     }
 
     pub(super) fn roles(&self) -> pb::AuthRoleListResponse {
-        let roles = self.judge.rules().policy().roles.keys().cloned().collect();
+        let roles = self.authorizer.rules().policy().roles.keys().cloned().collect();
         pb::AuthRoleListResponse { header: self.front.header(), roles }
     }
 
     pub(super) fn user(&self, access: &Access, name: &str) -> Result<pb::AuthUserGetResponse, Error> {
         Check::new(access).root_unless(access.rights().user() == Some(name))?;
-        let roles = self.judge.rules().policy().users.get(name).ok_or(NO_USER)?.roles.iter().cloned().collect();
+        let roles = self.authorizer.rules().policy().users.get(name).ok_or(NO_USER)?.roles.iter().cloned().collect();
         Ok(pb::AuthUserGetResponse { header: self.front.header(), roles })
     }
 
     /// Answers RoleGet. The answer has only the role's permissions on keys of the etcd port.
     pub(super) fn role(&self, access: &Access, name: &str) -> Result<pb::AuthRoleGetResponse, Error> {
-        let rules = self.judge.rules();
+        let rules = self.authorizer.rules();
         let caller = access.rights().user().and_then(|user| rules.policy().users.get(user));
         Check::new(access).root_unless(caller.is_some_and(|caller| caller.roles.contains(name)))?;
         let granted = rules.policy().roles.get(name).ok_or(NO_ROLE)?.iter().filter_map(etcd::permission_of);
@@ -149,7 +149,7 @@ impl Auth {
             let turn = self.turn.lock().await;
             // Read the revision before the rights are refreshed. The leader accepts the change only at this revision,
             // so never under a policy that the caller was not checked against.
-            let rules = self.judge.rules();
+            let rules = self.authorizer.rules();
             access.refresh();
             Check::new(&access).need(Need::Root)?;
             check_as_etcd(rules.policy(), &change)?;

@@ -32,7 +32,7 @@ use super::needs::{Check, of_refusal, of_stream, revocation};
 use super::outbox::Outbox;
 use super::owners::Owners;
 use super::renewals::Renewals;
-use super::unary::{Call, judge};
+use super::unary::{Call, authorize};
 use super::wire::{Messages, Wire, status};
 use crate::access::{Access, claim_connection};
 use crate::activity::{Activity, Report, Source};
@@ -154,7 +154,7 @@ impl Service {
         let shown = header.map(|value| value.as_bytes()).filter(|shown| !shown.is_empty());
         let token = shown.map(|shown| Bytes::copy_from_slice(shown.strip_prefix(b"Bearer ").unwrap_or(shown)));
         let caller = rights::Caller { token, ..net::Caller::at(Port::Etcd, request.extensions()) };
-        let admitted = self.auth.judge.admit(caller, request.method(), path).map(|access| access.named(headers));
+        let admitted = self.auth.authorizer.admit(caller, request.method(), path).map(|access| access.named(headers));
         if shown.is_some()
             && let Ok(access) = &admitted
             && let Some(user) = access.rights().shared_user()
@@ -228,7 +228,7 @@ impl Service {
         } else {
             self.singles.permit()
         };
-        let verdict = judge(&mut access, &request);
+        let verdict = authorize(&mut access, &request);
         let key = request.first_key();
         let compared = request.compared_key();
         let (kind, bytes) = (C::LABEL.value(), message.len());
@@ -250,7 +250,7 @@ impl Service {
             Err(refusal) => Err(refusal),
             _ if requires_leader && self.member.is_cut_off() => Err(Error::NoLeader),
             Ok((leases, Ok(_ticket))) => loop {
-                if let Err(refusal) = self.owners.judge(&access, &leases).await {
+                if let Err(refusal) = self.owners.authorize(&access, &leases).await {
                     break Err(refusal);
                 }
                 let answer = running.follow(request.serve(self, &access, &|bytes| permit.take(bytes))).await;
@@ -345,7 +345,7 @@ fn snapshot(service: Arc<Service>, caller: Caller, request: Request) -> BoxFutur
         let pb::SnapshotRequest {} = wire.decode(service.message(wire, request).await?)?;
         // Read the policy before the rights are refreshed. The snapshot contains this policy, and must not contain a
         // newer one than the caller was checked against.
-        let rules = service.auth.judge.rules();
+        let rules = service.auth.authorizer.rules();
         access.refresh();
         Check::new(&access).need(Need::Root).map_err(|error| service.member.failure(&error))?;
         access.audit_reading();
@@ -429,7 +429,8 @@ fn watch(service: Arc<Service>, caller: Caller, request: Request) -> BoxFuture<'
         }
     };
     let requests = streamed(&service, wire, request).map(decode).filter_map(ready);
-    let stream = service.member.front.watch(requests.boxed(), requires_leader).judged(Box::new(access.clone()));
+    let stream =
+        service.member.front.watch(requests.boxed(), requires_leader).with_authorizer(Box::new(access.clone()));
     // A watch is not ended as soon as the server is cut off. It has a longer timeout of its own, because clients do not
     // resume a watch after "no leader" (E6).
     let stopped = service.member.dismissal(false);

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use etcd::{Error, WatchJudge, stored_key};
+use etcd::{Error, WatchAuthorizer, stored_key};
 use futures::future::BoxFuture;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::request_op::Request;
@@ -45,12 +45,12 @@ pub(super) fn of_stream(error: Error) -> Error {
 /// check at once, and again after each change of the policy.
 pub(super) fn revocation(
     mut access: Access,
-    judge: impl Fn(&Check<'_>) -> Result<(), Error> + Send + 'static,
+    authorize: impl Fn(&Check<'_>) -> Result<(), Error> + Send + 'static,
 ) -> BoxFuture<'static, Error> {
     Box::pin(async move {
         access.refresh();
         loop {
-            if let Err(error) = judge(&Check::new(&access)) {
+            if let Err(error) = authorize(&Check::new(&access)) {
                 return of_stream(error);
             }
             access.changed().await;
@@ -74,7 +74,7 @@ impl<'a> Check<'a> {
     }
 
     pub(super) fn need(&self, need: Need<'_>) -> Result<(), Error> {
-        self.access.judge(need).map_err(of_refusal)
+        self.access.authorize(need).map_err(of_refusal)
     }
 
     pub(super) fn root_unless(&self, is_for_users: bool) -> Result<(), Error> {
@@ -82,12 +82,12 @@ impl<'a> Check<'a> {
     }
 
     fn keys(&self, key: &[u8], end: &[u8], is_write: bool) -> Result<(), Error> {
-        let judge = |keys: Keys<'_>| self.need(if is_write { Need::Write(keys) } else { Need::Read(keys) });
+        let authorize = |keys: Keys<'_>| self.need(if is_write { Need::Write(keys) } else { Need::Read(keys) });
         match (key, end) {
             _ if self.access.rights().is_root() => Ok(()),
             ([], _) => Err(Error::EmptyKey),
-            (_, []) => judge(Keys::One(&stored_key(key))),
-            _ => judge(Keys::from(&etcd_range(key, end))),
+            (_, []) => authorize(Keys::One(&stored_key(key))),
+            _ => authorize(Keys::from(&etcd_range(key, end))),
         }
     }
 
@@ -122,7 +122,7 @@ impl<'a> Check<'a> {
     /// Refuses a put below a prefix that has used up its quota (J21). The key is the concatenation of the parts.
     pub(super) fn room(&self, key: &[&[u8]]) -> Result<(), Error> {
         let Some(rules) = &self.quotas else { return Ok(()) };
-        rules.full_prefixes().judge(&stored_key(&key.concat())).map_err(Error::Exhausted)
+        rules.full_prefixes().check(&stored_key(&key.concat())).map_err(Error::Exhausted)
     }
 
     pub(super) fn delete(&self, delete: &pb::DeleteRangeRequest) -> Result<(), Error> {
@@ -153,7 +153,7 @@ impl<'a> Check<'a> {
     }
 }
 
-impl WatchJudge for Access {
+impl WatchAuthorizer for Access {
     fn has_new_policy(&mut self) -> Result<bool, Error> {
         let is_new = self.refresh();
         if is_new

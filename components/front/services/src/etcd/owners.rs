@@ -15,7 +15,7 @@ use rights::{Denial, Shares};
 use tokio::time::sleep;
 
 use super::needs::Check;
-use crate::access::{Access, Judge};
+use crate::access::{Access, Authorizer};
 
 /// The cache of allowed uses is cleared after `MEMORY_TIME`, or when it has `MAX_REMEMBERED` entries.
 const MEMORY_TIME: Duration = Duration::from_secs(10);
@@ -39,10 +39,10 @@ pub(super) struct Owners {
 
 impl Owners {
     /// Creates the checker, and starts a task that counts the leases until the current runtime ends.
-    pub(super) fn start(front: Front, judge: &Judge, max_leases: usize) -> Self {
+    pub(super) fn start(front: Front, authorizer: &Authorizer, max_leases: usize) -> Self {
         let leases = Shares::new("etcd leases", max_leases);
-        judge.report(&leases);
-        tokio::spawn(keep_count(front.clone(), judge.clone(), leases.clone()));
+        authorizer.report(&leases);
+        tokio::spawn(keep_count(front.clone(), authorizer.clone(), leases.clone()));
         Self { front, leases, allowed: Mutex::new((Instant::now(), BTreeSet::new())) }
     }
 
@@ -61,7 +61,7 @@ impl Owners {
 
     /// Checks that the caller may use the leases of a keep-alive or a put. A lease that does not exist passes, because
     /// each call has its own answer for that case.
-    pub(super) async fn judge(&self, access: &Access, leases: &[i64]) -> Result<(), Error> {
+    pub(super) async fn authorize(&self, access: &Access, leases: &[i64]) -> Result<(), Error> {
         for &id in leases {
             if !self.with_allowed(access, id, |allowed, wanted| allowed.contains(&wanted)) {
                 match Box::pin(self.look_up(access, id)).await {
@@ -139,7 +139,7 @@ impl Owners {
 
 /// Counts the leases of each user again and again, and never returns. Leases expire by themselves, and other servers
 /// grant them too. So only a scan finds out who has how many.
-async fn keep_count(front: Front, judge: Judge, leases: Shares) {
+async fn keep_count(front: Front, authorizer: Authorizer, leases: Shares) {
     let mut pause = MIN_PAUSE;
     loop {
         sleep(pause).await;
@@ -149,7 +149,7 @@ async fn keep_count(front: Front, judge: Judge, leases: Shares) {
         if !leases.holdings().is_empty()
             && let Ok(counts) = front.count_leases().await
         {
-            let rules = judge.rules();
+            let rules = authorizer.rules();
             let (mut users, mut without_user) = (BTreeMap::<Arc<str>, _>::new(), 0);
             for (owner, count) in counts {
                 let name = String::from_utf8_lossy(&owner);

@@ -27,7 +27,7 @@ use super::outbox::Outbox;
 use super::owners::Owners;
 use super::renewals::Renewals;
 use super::wire::{Wire, status};
-use crate::access::Judge;
+use crate::access::Authorizer;
 use crate::activity::Activity;
 use crate::failure::is_grpc;
 use crate::health::HealthService;
@@ -53,20 +53,20 @@ pub fn routes(
     member: Arc<Member>,
     bounds: SharedBounds,
     guard: Guard,
-    judge: Judge,
+    authorizer: Authorizer,
     admin: AdminClient,
     activity: Arc<Activity>,
     max_leases: usize,
 ) -> (Routes, Shortcut) {
     let front = &member.front;
-    judge.report(front.watchers());
+    authorizer.report(front.watchers());
     let outbox = Outbox::new(front.config().ring_bytes, front.metrics(), Arc::clone(&activity));
     let service = Arc::new(Service {
         renewals: Renewals::new(),
         lists: Pool::new(Arc::clone(&bounds.answers)),
         singles: Pool::new(bounds.answers.quarter()),
-        owners: Owners::start(front.clone(), &judge, max_leases),
-        auth: Auth::new(front.clone(), judge, admin),
+        owners: Owners::start(front.clone(), &authorizer, max_leases),
+        auth: Auth::new(front.clone(), authorizer, admin),
         bounds,
         activity,
         outbox,

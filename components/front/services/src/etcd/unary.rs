@@ -14,7 +14,7 @@ use rights::{Change, Key, Need, Scope};
 use super::calls::Service;
 use super::json::FromJson;
 use super::needs::Check;
-use crate::access::{Access, Judge};
+use crate::access::{Access, Authorizer};
 use crate::kv::Cost;
 
 /// A request with one answer.
@@ -23,7 +23,7 @@ pub(super) trait Call: Message + Default + FromJson + 'static {
     const LABEL: EtcdCall;
 
     /// Checks the rights that the keys and leases of the message need. The path is checked already.
-    fn judge(&self, check: &mut Check<'_>) -> Result<(), Error>;
+    fn authorize(&self, check: &mut Check<'_>) -> Result<(), Error>;
 
     /// Returns the request's first key for the slow log and the load samples. It is empty if the request has no key.
     fn first_key(&self) -> Bytes;
@@ -61,16 +61,16 @@ pub(super) trait Call: Message + Default + FromJson + 'static {
 macro_rules! calls {
     (
         |$request:ident, $check:ident, $access:ident, $budget:ident, $member:ident, $front:ident, $owners:ident, $auth:ident|
-        $($call:ident -> $answer:ty, $label:ident, $serve:expr $(, at $key:expr)? $(, needs $judge:expr)? $(, list if $is_list:expr)? $(, compares $compares:expr)?;)*
+        $($call:ident -> $answer:ty, $label:ident, $serve:expr $(, at $key:expr)? $(, needs $authorize:expr)? $(, list if $is_list:expr)? $(, compares $compares:expr)?;)*
     ) => {$(
         #[allow(unused_variables, reason = "each call takes the parts that it needs")]
         impl Call for pb::$call {
             type Answer = $answer;
             const LABEL: EtcdCall = EtcdCall::$label;
 
-            fn judge(&self, $check: &mut Check<'_>) -> Result<(), Error> {
+            fn authorize(&self, $check: &mut Check<'_>) -> Result<(), Error> {
                 let $request = self;
-                $($judge?;)?
+                $($authorize?;)?
                 Ok(())
             }
 
@@ -186,16 +186,16 @@ fn first_key(txn: &pb::TxnRequest) -> Option<&Bytes> {
 }
 
 /// Authorizes a message by the present policy. Returns the leases that it uses, which `owners.rs` must still check.
-pub(super) fn judge(access: &mut Access, request: &impl Call) -> Result<Vec<i64>, Error> {
+pub(super) fn authorize(access: &mut Access, request: &impl Call) -> Result<Vec<i64>, Error> {
     // The message may come long after the headers. If the policy has changed since, check the path again.
     if access.refresh() {
         Check::new(access).need(access.need_of_call())?;
     }
     let mut check = Check::new(access);
-    check.quotas = access.issuer().and_then(Judge::rules_with_full_prefix);
+    check.quotas = access.issuer().and_then(Authorizer::rules_with_full_prefix);
     let is_root = access.rights().is_root();
     if !is_root || check.quotas.is_some() {
-        request.judge(&mut check)?;
+        request.authorize(&mut check)?;
     }
     Ok(if is_root { Vec::new() } else { check.leases })
 }

@@ -214,7 +214,7 @@ impl<S> BatchStream<S> {
     /// Checks that the caller has a user, for the commands that the `Evaluator` does not authorize. A refusal ends the
     /// stream, because some of their answers have no field for it.
     fn check_user(&self) -> Result<(), Status> {
-        self.access.judge(Need::User).map_err(denied)
+        self.access.authorize(Need::User).map_err(denied)
     }
 
     fn unserved(&self, id: u64, reply: Option<Reply>) -> Result<(), Status> {

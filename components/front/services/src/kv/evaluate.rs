@@ -29,7 +29,7 @@ use super::quotas;
 use super::raw::needs;
 use super::raw::plan::{Plan, RawRequest, RawResponse, Target};
 use super::txn::Transactions;
-use crate::access::{Access, Judge};
+use crate::access::{Access, Authorizer};
 use crate::activity::{Activity, Report, Source};
 use crate::config::KvConfig;
 
@@ -48,7 +48,7 @@ pub(super) struct Evaluator {
     pub(super) answers: Arc<Answers>,
     pub(super) kind: KindCheck,
     /// The authorizer. It is used here for the quotas, which also hold at a port without TLS and authorization.
-    pub(super) judge: Judge,
+    pub(super) authorizer: Authorizer,
     pub(super) activity: Arc<Activity>,
     /// The store's transactions. They are `None` in a store that was raw at its start.
     pub(super) transactions: Option<Transactions>,
@@ -62,7 +62,7 @@ impl Evaluator {
         config: KvConfig,
         metrics: Arc<ServerMetrics>,
         activity: Arc<Activity>,
-        judge: Judge,
+        authorizer: Authorizer,
     ) -> Self {
         let ident = store.ident();
         let admission = Arc::new(Admission::new(&config));
@@ -76,7 +76,7 @@ impl Evaluator {
             admission,
             answers: Answers::new(config.max_answer_bytes, config.max_single_answer_bytes),
             kind,
-            judge,
+            authorizer,
             activity,
             transactions,
         }
@@ -254,7 +254,7 @@ impl Evaluator {
         if !is_root {
             // This also refuses a request that has no keys, or that is too malformed to get a plan.
             let need = if matches!(C::PURPOSE, Purpose::RawRead) { Need::User } else { Need::Writer };
-            access.judge(need).map_err(refused)?;
+            access.authorize(need).map_err(refused)?;
         }
         let header = request_header(request.context(), self.store_id)?;
         let ticket = self.admit_for(header.region_id, write_bytes)?;
@@ -263,12 +263,12 @@ impl Evaluator {
         // chosen the region by its own start key.
         let entry = if let Request::Read(query) = &plan.request { EntryKey::of(query) } else { None };
         if !is_root {
-            needs::judge(access, &mut plan.request).map_err(refused)?;
+            needs::authorize(access, &mut plan.request).map_err(refused)?;
         }
         if let Request::Write(command) = &plan.request
-            && let Some(rules) = self.judge.rules_with_full_prefix()
+            && let Some(rules) = self.authorizer.rules_with_full_prefix()
         {
-            quotas::judge_raw(&rules, command)?;
+            quotas::check_raw(&rules, command)?;
         }
         Ok((header, plan, entry, ticket))
     }

@@ -13,31 +13,31 @@ use types::{RequestError, Timestamp};
 const SPREAD: Timestamp = Timestamp::from_parts(2000, 0);
 
 /// Refuses a raw write that puts a key below a full prefix.
-pub(super) fn judge_raw(rules: &Rules, command: &Command) -> Result<(), RequestError> {
-    let put = |key: &[u8]| rules.full_prefixes().judge(key).map_err(|reason| RequestError::Invalid { reason });
+pub(super) fn check_raw(rules: &Rules, command: &Command) -> Result<(), RequestError> {
+    let put = |key: &[u8]| rules.full_prefixes().check(key).map_err(|reason| RequestError::Invalid { reason });
     match &command.kind {
         Some(command::Kind::Write(batch)) => batch.operations.iter().try_for_each(|operation| match &operation.kind {
             Some(operation::Kind::Put(pair)) => put(&pair.key),
             _ => Ok(()),
         }),
         Some(command::Kind::CompareAndSwap(swap)) if swap.value.is_some() => put(&swap.key),
-        Some(command::Kind::Timed(timed)) => timed.write.iter().try_for_each(|command| judge_raw(rules, command)),
+        Some(command::Kind::Timed(timed)) => timed.write.iter().try_for_each(|command| check_raw(rules, command)),
         _ => Ok(()),
     }
 }
 
 /// Returns the outcome for a client's transactional request that a full prefix stops, or `None` if the request may run.
 pub(super) fn refusal(rules: &Rules, request: &Request) -> Option<Result<Answer, RequestError>> {
-    let judge = |key: &[u8], start_ts| {
+    let check = |key: &[u8], start_ts| {
         // A keep-alive or a revoke rewrites the TTL record `r/…` of its lease. These must work in a full prefix too.
         let is_countdown = || rules.policy().split_record(key).is_some_and(|(_, rest)| rest.starts_with(b"r/"));
-        match rules.full_prefixes().judge_begun(key, start_ts) {
+        match rules.full_prefixes().check_begun(key, start_ts) {
             Err(reason) if !is_countdown() => Some(reason),
             _ => None,
         }
     };
-    let judge_puts = |mutations: &[Mutation], start_ts| {
-        mutations.iter().filter(|it| matches!(it.op(), Op::Put | Op::Insert)).find_map(|put| judge(&put.key, start_ts))
+    let check_puts = |mutations: &[Mutation], start_ts| {
+        mutations.iter().filter(|it| matches!(it.op(), Op::Put | Op::Insert)).find_map(|put| check(&put.key, start_ts))
     };
     match request {
         // Only the replicator of a standby cluster sets an epoch. The primary cluster has already checked its writes
@@ -48,13 +48,13 @@ pub(super) fn refusal(rules: &Rules, request: &Request) -> Option<Result<Answer,
             // commit.
             let is_repeat = prewrite.context.as_ref().is_some_and(|context| context.is_retry_request);
             let start_ts = prewrite.start_version.saturating_sub(if is_repeat { SPREAD.get() } else { 0 });
-            judge_puts(&prewrite.mutations, start_ts).map(|reason| Err(RequestError::Invalid { reason }))
+            check_puts(&prewrite.mutations, start_ts).map(|reason| Err(RequestError::Invalid { reason }))
         }
         Request::Command(command) => {
             let mut keys = command.keys.iter().chain(command.ranges.iter().map(|range| &range.start_key));
             let is_procedure = command.mutations.is_empty() && !command.is_renewal;
-            let may_put = judge_puts(&command.mutations, u64::MAX).is_some()
-                || is_procedure && keys.any(|key| judge(key, u64::MAX).is_some());
+            let may_put = check_puts(&command.mutations, u64::MAX).is_some()
+                || is_procedure && keys.any(|key| check(key, u64::MAX).is_some());
             // A stored procedure does not name its puts. The empty response makes the client run it as a transaction,
             // whose prewrite names them (J13).
             may_put.then(|| Ok(Answer::Command(CommandResponse::default())))

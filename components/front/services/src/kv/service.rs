@@ -37,7 +37,7 @@ use super::raw::export::ExportsService;
 use super::raw::plan::RawRequest;
 use super::txn::{LayersService, Transactions, destroy_range, safe_ts};
 use super::{split, unserved};
-use crate::access::{Access, Judge};
+use crate::access::{Access, Authorizer};
 use crate::activity::Activity;
 use crate::config::KvConfig;
 
@@ -58,10 +58,10 @@ impl TikvService {
         config: KvConfig,
         metrics: Arc<ServerMetrics>,
         activity: Arc<Activity>,
-        judge: Judge,
+        authorizer: Authorizer,
     ) -> Self {
         let kind = splits.kind_check().clone();
-        let evaluator = Arc::new(Evaluator::new(store, kind, transactions, config, metrics, activity, judge));
+        let evaluator = Arc::new(Evaluator::new(store, kind, transactions, config, metrics, activity, authorizer));
         let health = HealthFeedbacks { evaluator: Arc::clone(&evaluator), last: Arc::default() };
         Self { evaluator, splits, health, intake: Intake::new(config.max_message_bytes) }
     }

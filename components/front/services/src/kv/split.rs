@@ -23,7 +23,7 @@ pub(super) async fn split(
 ) -> SplitRegionResponse {
     // Only root may split. client-go splits before a large commit. The refusal has no regions and no region error, so
     // client-go goes on with the commit.
-    if let Err(refusal) = access.judge(Need::Root) {
+    if let Err(refusal) = access.authorize(Need::Root) {
         return refused(&evaluate::refused(refusal));
     }
     match try_split(evaluator, splits, request).await {

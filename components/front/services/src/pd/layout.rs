@@ -94,7 +94,7 @@ impl Coordinator for LayoutService {
         // This call binds a new store's id to its disk (D14), so it needs root. A client sends it without a cluster id,
         // only to learn whether the call exists.
         if request.get_ref().cluster_id != 0 {
-            Access::of(request.extensions()).judge(Need::Root).map_err(denied)?;
+            Access::of(request.extensions()).authorize(Need::Root).map_err(denied)?;
         }
         let measure = self.0.measure(CoordinatorRequest::Bootstrap);
         self.layout(request.into_inner()).await.inspect_err(|_| measure.failed()).map(Response::new)

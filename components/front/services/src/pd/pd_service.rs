@@ -79,7 +79,7 @@ macro_rules! pd {
             ) -> Result<Response<UpdateServiceGcSafePointResponse>, Status> {
                 // The service `gc_worker` does not hold GC back, but advances the safe point. So it needs root.
                 if request.get_ref().service_id == COLLECTOR {
-                    Access::of(request.extensions()).judge(Need::Root).map_err(denied)?;
+                    Access::of(request.extensions()).authorize(Need::Root).map_err(denied)?;
                 }
                 self.bridge.call(CoordinatorRequest::Other, request, safe_points::update_service).await
             }

@@ -107,7 +107,7 @@ impl Changes {
         if self.keeper.copy().stamp.system_version != system_version {
             self.ask_all(&recorded).await.map_err(|error| error.to_string())?;
         }
-        let mut next = self.keeper.judge.rules().policy().clone();
+        let mut next = self.keeper.authorizer.rules().policy().clone();
         change(&mut next);
         next.revision += 1;
         let record =
@@ -171,8 +171,8 @@ impl Changes {
     async fn state(&self, recorded: &Recorded, limit: Duration) -> Json<AuthState> {
         let answers = if self.keeper.has_policy() { self.spread(recorded, limit).await } else { BTreeMap::new() };
         let late_stores = answers.iter().filter(|(_, answer)| answer.is_err()).map(|(store, _)| store.0).collect();
-        let policy = self.keeper.judge.rules().policy().clone().without_secrets();
-        Json(AuthState { policy, late_stores, quotas: self.keeper.judge.quotas() })
+        let policy = self.keeper.authorizer.rules().policy().clone().without_secrets();
+        Json(AuthState { policy, late_stores, quotas: self.keeper.authorizer.quotas() })
     }
 
     /// The policy after a change; `None` if the change has no effect.
@@ -192,7 +192,7 @@ impl Changes {
         if matches!(change, Change::Enable { .. }) || self.keeper.copy().stamp.system_version != version {
             answers = self.ask_all(recorded).await?;
         }
-        let rules = self.keeper.judge.rules();
+        let rules = self.keeper.authorizer.rules();
         let present = rules.policy();
         let lease_prefix = (recorded.kind != ClusterKind::Raw).then_some(self.lease_prefix.as_str());
         let mut next = present.changed(change.clone(), lease_prefix, &mut random_secret)?;
@@ -219,9 +219,10 @@ impl Changes {
         let membership = self.keeper.hosted.membership_list().ok_or(CoordinatorError::NotLeader)?;
         let system_version = membership.system.epoch.version;
         let planned = self.plan(&change, &recorded, system_version).await;
-        // The port has judged by a copy that may have been late. A former root must not make itself root again.
+        // The port has authorized the request by a copy that may have been late. A former root must not make itself
+        // root again.
         access.refresh();
-        access.judge(Need::Root).map_err(|refusal| refuse(StatusCode::FORBIDDEN, refusal))?;
+        access.authorize(Need::Root).map_err(|refusal| refuse(StatusCode::FORBIDDEN, refusal))?;
         if condition.revision.is_some_and(|revision| revision != self.keeper.copy().stamp.revision) {
             return Err(refuse(StatusCode::PRECONDITION_FAILED, "the policy has another revision: read it again"));
         }
@@ -269,7 +270,7 @@ impl Policies for Changes {
                 rights::DENIED
             );
             access.audit_refusal(&sentence);
-            let is_on = self.keeper.judge.rules().policy().enabled;
+            let is_on = self.keeper.authorizer.rules().policy().enabled;
             return Err(Status::new(if is_on { Code::PermissionDenied } else { Code::FailedPrecondition }, sentence));
         }
         self.keeper.answer(request.into_inner()).await.map(tonic::Response::new)
@@ -320,16 +321,16 @@ async fn show(
     Query(wanted): Query<Wanted>,
     request: Request,
 ) -> Result<Json<AuthState>, HttpError> {
-    let mut access = changes.keeper.judge.access_at_main(&request);
+    let mut access = changes.keeper.authorizer.access_at_main(&request);
     let recorded = changes.reconcile().await?;
     if !wanted.hashes {
         return Ok(changes.state(&recorded, SHOW_TIMEOUT).await);
     }
-    // The port has judged by a copy that may have been late.
+    // The port has authorized the request by a copy that may have been late.
     access.refresh();
-    access.judge(Need::Root).map_err(|refusal| refuse(StatusCode::FORBIDDEN, refusal))?;
+    access.authorize(Need::Root).map_err(|refusal| refuse(StatusCode::FORBIDDEN, refusal))?;
     access.audit_reading();
-    let policy = changes.keeper.judge.rules().policy().clone().without_tokens();
+    let policy = changes.keeper.authorizer.rules().policy().clone().without_tokens();
     Ok(Json(AuthState { policy, ..AuthState::default() }))
 }
 
@@ -338,7 +339,7 @@ async fn change(
     Query(condition): Query<Condition>,
     request: Request,
 ) -> Result<Response, HttpError> {
-    let access = changes.keeper.judge.access_at_main(&request);
+    let access = changes.keeper.authorizer.access_at_main(&request);
     let Json(change) = Json::<Change>::from_request(request, &()).await?;
     // In a task, so that a caller who leaves cannot keep its change out of the audit.
     tokio::spawn(changes.make(change, condition, access)).await.map_err(|_| CoordinatorError::Undetermined)?

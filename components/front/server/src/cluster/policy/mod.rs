@@ -3,7 +3,7 @@
 //!
 //! Invariants:
 //! - Only the coordinator's record makes a new policy. Of two copies, the one with the higher stamp wins.
-//! - A store judges by a newer copy at once, and confirms it only when it is on disk.
+//! - A store authorizes requests by a newer copy at once, and confirms it only when it is on disk.
 //! - A store without a copy asks for one too: it may have lost its file, or been removed before the first user came.
 
 mod changes;
@@ -20,7 +20,7 @@ use metadata::{PolicyRecord, PolicyStamp};
 use parking_lot::Mutex;
 use proto::cluster::PolicyCopy;
 use rights::Policy;
-use services::access::Judge;
+use services::access::Authorizer;
 use slog::{Logger, info, warn};
 use store::StoreHandle;
 use tokio::task::spawn_blocking;
@@ -46,7 +46,7 @@ const MAX_STRANGERS: usize = 8;
 #[derive(Clone)]
 pub(crate) struct PolicyKeeper {
     hosted: Hosted,
-    judge: Judge,
+    authorizer: Authorizer,
     /// From its opening on.
     store: Arc<OnceLock<StoreHandle>>,
     wire: GrpcWire,
@@ -56,7 +56,7 @@ pub(crate) struct PolicyKeeper {
     is_exposed: bool,
     /// Whether a policy would restrict any caller here, and other stores would share it with this one.
     wants_policy: bool,
-    /// The judge has the same policy whenever this lock is free.
+    /// The authorizer has the same policy whenever this lock is free.
     copy: Arc<Mutex<PolicyRecord>>,
     /// The stamp of the file. The lock is held during a write.
     written: Arc<tokio::sync::Mutex<PolicyStamp>>,
@@ -64,18 +64,18 @@ pub(crate) struct PolicyKeeper {
 }
 
 impl PolicyKeeper {
-    /// The judge has the policy of the file already. `is_empty` says that the store neither is in a cluster nor joins.
+    /// The authorizer has the file's policy already. `is_empty` says that the store neither is in a cluster nor joins.
     pub(super) fn open(parts: &Parts<'_>, hosted: &Hosted, is_empty: bool) -> Result<Self, NodeError> {
         let data_dir = parts.config.server.data_dir.clone();
         let mut copy = parts.policy.clone();
         // The file has outlived its engines, and must not replace the policy of the next cluster.
         if is_empty && copy.is_some() {
             file::remove(&data_dir)?;
-            parts.judge.install(Policy::default());
+            parts.authorizer.install(Policy::default());
             copy = None;
         }
         match &copy {
-            Some(_) if parts.judge.rules().policy().is_lost() => {
+            Some(_) if parts.authorizer.rules().policy().is_lost() => {
                 warn!(parts.logger, "the file POLICY is lost: the store refuses clients until it has a new copy");
             }
             // Release 0.4 has made no mark. A full disk must not keep the store from starting.
@@ -85,7 +85,7 @@ impl PolicyKeeper {
         let copy = copy.unwrap_or_default();
         Ok(Self {
             hosted: hosted.clone(),
-            judge: parts.judge.clone(),
+            authorizer: parts.authorizer.clone(),
             store: Arc::default(),
             wire: GrpcWire::new(parts.security.clone()),
             data_dir,
@@ -115,13 +115,13 @@ impl PolicyKeeper {
         self.hosted.ident().map(|ident| ident.store)
     }
 
-    /// Judges by a record from now on, if it is newer.
+    /// Authorizes requests by a record from now on, if it is newer.
     fn take(&self, record: PolicyRecord) -> Result<(), Status> {
         let mut copy = self.copy.lock();
         if record.stamp > copy.stamp {
             // The parser's error could show a secret.
             let unreadable = |_| Status::invalid_argument("the policy cannot be read: run one release at all stores");
-            self.judge.install(Policy::decode(&record.bytes).map_err(unreadable)?);
+            self.authorizer.install(Policy::decode(&record.bytes).map_err(unreadable)?);
             info!(self.logger, "the store has a new policy"; "revision" => record.stamp.revision);
             *copy = record;
         }
@@ -173,10 +173,10 @@ impl PolicyKeeper {
         {
             return Err(status);
         }
-        let rules = self.judge.rules();
-        let strangers = self.judge.connected().into_iter().filter(|name| !rules.policy().users.contains_key(name));
+        let rules = self.authorizer.rules();
+        let strangers = self.authorizer.connected().into_iter().filter(|name| !rules.policy().users.contains_key(name));
         Ok(PolicyCopy {
-            name: self.judge.security().name().map(|name| name.to_string()),
+            name: self.authorizer.security().name().map(|name| name.to_string()),
             store_names: self.store_names.clone(),
             strangers: strangers.take(MAX_STRANGERS).collect(),
             is_exposed: self.is_exposed,
@@ -224,14 +224,14 @@ impl PolicyKeeper {
         }
     }
 
-    /// Tells the judge which stores are removed (J18). Returns whether this one has just been removed.
+    /// Tells the authorizer which stores are removed (J18). Returns whether this one has just been removed.
     pub(crate) fn note_membership(&self, store: &StoreHandle) -> bool {
         let list = self.hosted.membership_list();
         let stores = list.iter().flat_map(|list| &list.stores);
-        self.judge.set_removed(stores.filter(|(_, entry)| entry.is_removed).map(|(store, _)| *store).collect());
+        self.authorizer.set_removed(stores.filter(|(_, entry)| entry.is_removed).map(|(store, _)| *store).collect());
         // The list comes first, because a lost coordinator may still answer heartbeats (U11).
         let is_removed = list.map_or_else(|| store.is_removed(), |list| list.has_removed(store.ident().store));
-        let has_changed = self.judge.set_member(!is_removed);
+        let has_changed = self.authorizer.set_member(!is_removed);
         has_changed && is_removed
     }
 

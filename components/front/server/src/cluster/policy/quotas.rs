@@ -78,7 +78,7 @@ impl PolicyKeeper {
         let mut reclaimer = Reclaimer::default();
         loop {
             sleep(INTERVAL).await;
-            let full = self.judge.quotas().into_iter().filter(|usage| usage.quota.is_full);
+            let full = self.authorizer.quotas().into_iter().filter(|usage| usage.quota.is_full);
             let full = Vec::from_iter(full.map(|usage| usage.prefix.0));
             let Some(store) = self.store.get().filter(|_| !full.is_empty()).cloned() else { continue };
             let step = spawn_blocking(move || (reclaimer.step(&store, &full), reclaimer));
@@ -100,7 +100,7 @@ impl Changes {
         let mut pause = INTERVAL;
         loop {
             sleep(std::mem::replace(&mut pause, INTERVAL)).await;
-            let quotas = if self.leads() { keeper.judge.rules().policy().quotas.clone() } else { BTreeMap::new() };
+            let quotas = if self.leads() { keeper.authorizer.rules().policy().quotas.clone() } else { BTreeMap::new() };
             used.retain(|prefix, _| quotas.contains_key(prefix));
             let prefixes = Vec::from_iter(quotas.keys().map(|prefix| prefix.0.clone()));
             let measured = if prefixes.is_empty() { None } else { keeper.sums(prefixes).await };
@@ -116,7 +116,7 @@ impl Changes {
                 }
                 above.extend(quota.is_full_at(sum.bytes).then_some(prefix));
             }
-            keeper.judge.set_used_bytes(used.clone());
+            keeper.authorizer.set_used_bytes(used.clone());
             if !turned.is_empty() {
                 self.turn_marks(&turned).await;
             }

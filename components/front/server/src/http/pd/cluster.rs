@@ -33,8 +33,8 @@ pub(super) async fn cluster(State(bridge): State<Bridge>, extensions: Extensions
     }
     // A backup must not ask for the policy in vain: that would leave a refusal in the audit (J23).
     let access = Access::of(&extensions);
-    if let Some(judge) = access.issuer().filter(|_| !access.rights().is_root()) {
-        answer["are_rights_on"] = judge.rules().policy().enabled.into();
+    if let Some(authorizer) = access.issuer().filter(|_| !access.rights().is_root()) {
+        answer["are_rights_on"] = authorizer.rules().policy().enabled.into();
     }
     Ok(Json(answer))
 }

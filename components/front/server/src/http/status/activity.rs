@@ -11,7 +11,7 @@ use client::admin::{Gathered, Watch};
 use overview::activity::{MAX_ROWS, Top};
 use serde::Deserialize;
 use serde_json::json;
-use services::access::Judge;
+use services::access::Authorizer;
 use services::activity::Activity;
 use types::range::HexKey;
 
@@ -56,7 +56,7 @@ pub(super) async fn slow(
 
 pub(super) async fn top(
     State(watch): State<Arc<Watch>>,
-    Extension(judge): Extension<Judge>,
+    Extension(authorizer): Extension<Authorizer>,
     own: Own,
     scope: Result<Query<Scope>, QueryRejection>,
 ) -> Answer {
@@ -69,7 +69,7 @@ pub(super) async fn top(
     let activity = serving(own)?;
     // The sums take milliseconds, which no request should wait for.
     let top = tokio::task::spawn_blocking(move || {
-        json!(Top { holdings: judge.holdings(), ..activity.sampler().top(&prefix) })
+        json!(Top { holdings: authorizer.holdings(), ..activity.sampler().top(&prefix) })
     })
     .await;
     top.map(Json).map_err(|error| refuse(StatusCode::SERVICE_UNAVAILABLE, error))

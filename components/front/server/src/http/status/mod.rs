@@ -74,7 +74,7 @@ use parking_lot::RwLock;
 use rights::Refusal;
 use runtime::clock::{SystemWallClock, WallClock};
 use serde_json::{Value, json};
-use services::access::Judge;
+use services::access::Authorizer;
 use slog::Logger;
 use tokio::net::TcpListener;
 use tonic::codegen::Service;
@@ -136,17 +136,17 @@ impl StatusPort {
     ///
     /// # Errors
     /// When the listener fails for good.
-    pub async fn serve(self, listener: TcpListener, judge: Judge, logger: Logger) -> io::Result<()> {
+    pub async fn serve(self, listener: TcpListener, authorizer: Authorizer, logger: Logger) -> io::Result<()> {
         let guard = self.guard.clone();
-        let security = judge.security().clone();
+        let security = authorizer.security().clone();
         let answer = async move |ConnectInfo(caller): ConnectInfo<Caller>, mut request: Request| -> Response {
             let identity = *self.identity.read();
-            let mut response = if let Err(refusal) = judge.admit(caller.0, request.method(), request.uri()) {
+            let mut response = if let Err(refusal) = authorizer.admit(caller.0, request.method(), request.uri()) {
                 forbidden(&refusal, request.method()).into_response()
             } else if let Some(Err(refusal)) = identity.map(|identity| identity.check(request.headers())) {
                 refusal.into_response()
             } else {
-                request.extensions_mut().insert(judge.clone());
+                request.extensions_mut().insert(authorizer.clone());
                 request.extensions_mut().insert(self.log_level.clone());
                 let mut shown = self.shown.read().clone();
                 shown.call(request).await.unwrap_or_else(|never| match never {})
@@ -235,29 +235,29 @@ fn router(source: Arc<dyn StatusSource>, others: Router) -> Router {
         .fallback(async || refuse(StatusCode::NOT_FOUND, "no such path"))
 }
 
-async fn status(State(source): Source, Extension(judge): Extension<Judge>, uri: Uri) -> Json<Value> {
+async fn status(State(source): Source, Extension(authorizer): Extension<Authorizer>, uri: Uri) -> Json<Value> {
     let mut status = source.status();
-    if let Some(end) = judge.security().expires_at() {
+    if let Some(end) = authorizer.security().expires_at() {
         status["certificate_expires_at"] = end.into();
     }
-    if let Some(cause) = judge.security().failed_renewal() {
+    if let Some(cause) = authorizer.security().failed_renewal() {
         status["failed_renewal"] = cause.to_string().into();
     }
-    let revision = judge.rules().policy().revision;
+    let revision = authorizer.rules().policy().revision;
     if revision > 0 {
         status["policy_revision"] = revision.into();
     }
-    if let Some(ports) = judge.open_ports() {
+    if let Some(ports) = authorizer.open_ports() {
         status["open_ports"] = json!(ports);
     }
-    let mut holdings = judge.holdings();
+    let mut holdings = authorizer.holdings();
     // The smaller users of a bound may be near their shares only because of the largest one.
     holdings.dedup_by(|next, largest| next.what == largest.what);
     holdings.retain(rights::Holding::is_near);
     if !holdings.is_empty() {
         status["holdings"] = json!(holdings);
     }
-    let mut quotas = judge.quotas();
+    let mut quotas = authorizer.quotas();
     quotas.retain(|usage| usage.used_bytes.is_some() && usage.is_near());
     quotas.sort_by_key(|usage| !usage.quota.is_full);
     if !quotas.is_empty() {

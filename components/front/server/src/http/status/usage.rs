@@ -13,7 +13,7 @@ use client::admin::AdminClient;
 use overview::usage::Usage;
 use serde::Deserialize;
 use serde_json::json;
-use services::access::Judge;
+use services::access::Authorizer;
 use services::usage::{WalkError, Walker, measure};
 use store::StoreHandle;
 
@@ -44,7 +44,7 @@ struct Wanted {
 
 async fn show(
     State(sources): State<Arc<Sources>>,
-    Extension(judge): Extension<Judge>,
+    Extension(authorizer): Extension<Authorizer>,
     wanted: Result<Query<Wanted>, QueryRejection>,
 ) -> Answer {
     let Wanted { prefix, exact, cluster } = wanted?.0;
@@ -57,7 +57,7 @@ async fn show(
     let Some((store, data_dir)) = sources.own.clone() else {
         return Err(refuse(StatusCode::NOT_FOUND, "this process holds no keys: add ?cluster=true"));
     };
-    let mut quotas = judge.quotas();
+    let mut quotas = authorizer.quotas();
     let concerns = |own: &[u8]| own.starts_with(&prefix) || prefix.starts_with(own);
     quotas.retain(|usage| usage.used_bytes.is_some() && concerns(&usage.prefix.0));
     match sources.walker.run(move |pace| measure(&store, &data_dir, &prefix, exact, pace)).await {

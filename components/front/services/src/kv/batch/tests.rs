@@ -113,8 +113,8 @@ impl Test {
         let store = stepper.handle();
         let splits = Splits::new(store.clone(), SplitRequests::default(), None, observe::discard_logger());
         let activity = Activity::new(0, Arc::new(ManualClock::new()), observe::discard_logger());
-        let judge = crate::access::Judge::new(net::Security::default(), observe::discard_logger());
-        let service = TikvService::new(store, splits, None, config, Arc::clone(&metrics), activity, judge);
+        let authorizer = crate::access::Authorizer::new(net::Security::default(), observe::discard_logger());
+        let service = TikvService::new(store, splits, None, config, Arc::clone(&metrics), activity, authorizer);
         let stream = Some(service.open_stream(messages, Access::STORE));
         Self { stepper, metrics, wakes: Arc::default(), stream }
     }

@@ -35,7 +35,7 @@ use super::limits::outgoing::with_reservations;
 use super::moves::ask;
 use super::txn::Transactions;
 use crate::access::Access;
-use crate::notices::judge_watch;
+use crate::notices::authorize_watch;
 
 /// The largest request: two keys and a cursor, which has keys too.
 pub(super) const MAX_REQUEST_BYTES: usize = 128 << 10;
@@ -54,7 +54,7 @@ impl Feed for FeedService {
         let Wish { range, start, options } = Wish::read(request.into_inner(), self.spare.account())?;
         // Authorize only now, because the range may have come from a cursor. The reader refuses a cursor of any other
         // range.
-        judge_watch(&mut access, &range)?;
+        authorize_watch(&mut access, &range)?;
         let place = transactions.streams().enter(&access, &self.evaluator.metrics)?;
         let cluster = self.evaluator.store().ident().cluster;
         let opener = Opener { transactions: transactions.clone(), cluster, range, options };

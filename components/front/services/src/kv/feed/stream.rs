@@ -27,7 +27,7 @@ use crate::kv::evaluate::Evaluator;
 use crate::kv::limits::outgoing::Reservations;
 use crate::kv::streams::Place;
 use crate::kv::txn::Transactions;
-use crate::notices::judge_watch;
+use crate::notices::authorize_watch;
 
 /// Opening a reader takes at most this time. Nothing polls the stream meanwhile, so it must be less than [`UNREAD`].
 const OPENING: Duration = Duration::from_secs(4);
@@ -185,7 +185,7 @@ impl Stream for WatchStream {
         let batch = ready!(this.poll_reader(cx));
         // Check the rights after the read, so that no commit that follows a revocation is sent. An idle reader has a
         // batch each second, so an idle stream is checked too (J7).
-        judge_watch(&mut this.access, &this.opener.range)?;
+        authorize_watch(&mut this.access, &this.opener.range)?;
         Poll::Ready(Some(batch.and_then(|batch| this.respond(batch))))
     }
 }

@@ -10,10 +10,10 @@ use crate::access::Access;
 
 /// Authorizes the request in the form in which it will run. A scan is [confined](confine) first, which may change its
 /// ranges.
-pub(in crate::kv) fn judge(access: &Access, request: &mut Request) -> Result<(), Refusal> {
-    let read = |keys: Keys<'_>| access.judge(Need::Read(keys));
+pub(in crate::kv) fn authorize(access: &Access, request: &mut Request) -> Result<(), Refusal> {
+    let read = |keys: Keys<'_>| access.authorize(Need::Read(keys));
     match request {
-        Request::Write(command) => judge_write(access, command),
+        Request::Write(command) => authorize_write(access, command),
         Request::Read(Query::Get { key, .. } | Query::Ttl { key }) => read(Keys::One(key)),
         Request::Read(Query::MultiGet { keys, .. }) => keys.iter().try_for_each(|key| read(Keys::One(key))),
         Request::Read(Query::Scan(scan) | Query::EncodedScan(scan)) => scan.ranges.iter_mut().try_for_each(|range| {
@@ -22,13 +22,13 @@ pub(in crate::kv) fn judge(access: &Access, request: &mut Request) -> Result<(),
         }),
         Request::Read(Query::Checksum { ranges }) => ranges.iter().try_for_each(|range| read(range.into())),
         Request::Read(Query::Export(export)) => read(Keys::Range(&export.start, &export.end)),
-        Request::Read(Query::Snapshot) | Request::Admin(_) | Request::Layer { .. } => access.judge(Need::Root),
+        Request::Read(Query::Snapshot) | Request::Admin(_) | Request::Layer { .. } => access.authorize(Need::Root),
     }
 }
 
-fn judge_write(access: &Access, command: &Command) -> Result<(), Refusal> {
+fn authorize_write(access: &Access, command: &Command) -> Result<(), Refusal> {
     use command::Kind::{CompareAndSwap, Expire, Guarded, Records, Timed, Write};
-    let write = |keys: Keys<'_>| access.judge(Need::Write(keys));
+    let write = |keys: Keys<'_>| access.authorize(Need::Write(keys));
     match &command.kind {
         Some(Write(batch)) => {
             batch.operations.iter().filter_map(|it| it.kind.as_ref()).try_for_each(|kind| match kind {
@@ -39,8 +39,8 @@ fn judge_write(access: &Access, command: &Command) -> Result<(), Refusal> {
             })
         }
         Some(CompareAndSwap(swap)) => write(Keys::One(&swap.key)),
-        Some(Timed(timed)) => timed.write.iter().try_for_each(|command| judge_write(access, command)),
-        Some(Guarded(_) | Records(_) | Expire(_)) | None => access.judge(Need::Root),
+        Some(Timed(timed)) => timed.write.iter().try_for_each(|command| authorize_write(access, command)),
+        Some(Guarded(_) | Records(_) | Expire(_)) | None => access.authorize(Need::Root),
     }
 }
 

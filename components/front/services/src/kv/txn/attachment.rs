@@ -38,7 +38,7 @@ pub struct TxnDependencies {
     /// How long old versions stay (`gc.life-time`).
     pub life_time: Duration,
     /// The authorizer. Its policy lists the prefixes (*spaces*) below which clients keep their key leases.
-    pub judge: crate::access::Judge,
+    pub authorizer: crate::access::Authorizer,
 }
 
 /// The transactions of one store; cheap to clone.
@@ -81,7 +81,7 @@ impl Transactions {
             layer,
             gate: Gate::new(&client),
             life_time: dependencies.life_time,
-            leases: ClientLeases::new(store, &client, dependencies.judge, &dependencies.config.lease_prefix),
+            leases: ClientLeases::new(store, &client, dependencies.authorizer, &dependencies.config.lease_prefix),
             watched: txn::watch::Locks::of_store(&client),
             client,
             streams: Streams::new(dependencies.config.max_watches),

@@ -116,7 +116,7 @@ impl Evaluator {
         request: &Request,
         conditions: &Conditions,
     ) -> Option<Result<Answer, RequestError>> {
-        let rules = self.judge.rules_with_full_prefix()?;
+        let rules = self.authorizer.rules_with_full_prefix()?;
         // Another store has sent this request, and has already checked the quota for its own client.
         if matches!(conditions.source, Source::Inner) {
             return None;

@@ -44,7 +44,7 @@ async fn try_destroy(
     request: UnsafeDestroyRangeRequest,
 ) -> Result<(), txn::Error> {
     let admitted = async {
-        access.judge(Need::Write(Keys::Range(&request.start_key, &request.end_key))).map_err(refused)?;
+        access.authorize(Need::Write(Keys::Range(&request.start_key, &request.end_key))).map_err(refused)?;
         request_header(request.context.as_ref(), evaluator.store_id())?;
         let ticket = evaluator.admit()?;
         ask(|responder| evaluator.kind.check(Purpose::Transaction, responder)).await?;

@@ -77,7 +77,7 @@ impl Evaluator {
         let mut conditions = self.conditions(request.context.as_ref(), left)?;
         // Refuse a removed store. It may not know of its removal yet, and may have admitted a client by an outdated
         // policy (J18).
-        if access.issuer().is_some_and(|judge| judge.is_removed(request.from_store_id.into())) {
+        if access.issuer().is_some_and(|authorizer| authorizer.is_removed(request.from_store_id.into())) {
             let reason = "the calling server is removed from its cluster: ask another server";
             deliver(wire::response(Err(RequestError::ServerIsBusy { reason })), None);
             return Ok(());
@@ -89,7 +89,7 @@ impl Evaluator {
         if request.layer == ClusterKind::Raw.name() {
             let responder = Responder::new(move |outcome| deliver(wire::response(outcome), None));
             // The header is an error if the poll is meant for another store.
-            match conditions.header.and_then(|_| judge_poll(access, &request)) {
+            match conditions.header.and_then(|_| authorize_poll(access, &request)) {
                 Ok(()) => self.store().poll_notices(&request.request, responder),
                 Err(error) => responder.respond(Err(error)),
             }
@@ -112,12 +112,12 @@ impl Evaluator {
 }
 
 /// Checks that the caller may read the range of a poll. A malformed poll counts as one for all keys.
-fn judge_poll(access: &Access, request: &LayerRequest) -> Result<(), RequestError> {
+fn authorize_poll(access: &Access, request: &LayerRequest) -> Result<(), RequestError> {
     if access.rights().is_root() {
         return Ok(());
     }
     let poll: NoticePoll = prost::Message::decode(request.request.clone()).unwrap_or_default();
-    access.judge(Need::Read(Keys::Range(&poll.start_key, &poll.end_key))).map_err(refused)
+    access.authorize(Need::Read(Keys::Range(&poll.start_key, &poll.end_key))).map_err(refused)
 }
 
 fn decode(request: LayerRequest) -> Result<mvcc::Request, RequestError> {

@@ -22,7 +22,7 @@ use txn::{Client, Leases, Reaper};
 use types::range::ReadableKey;
 use types::{ColumnFamily, KeyRange};
 
-use crate::access::Judge;
+use crate::access::Authorizer;
 
 const LOOK_PERIOD: Duration = Duration::from_secs(1);
 
@@ -30,7 +30,7 @@ const LOOK_PERIOD: Duration = Duration::from_secs(1);
 pub struct ClientLeases {
     store: StoreHandle,
     client: Client,
-    judge: Judge,
+    authorizer: Authorizer,
     prefix: Bytes,
     /// The reapers by the prefixes of their spaces. `None` stands for a reaper that a client has asked for, and that
     /// has not started yet.
@@ -40,12 +40,12 @@ pub struct ClientLeases {
 }
 
 impl ClientLeases {
-    pub(super) fn new(store: &StoreHandle, client: &Client, judge: Judge, prefix: &str) -> Self {
+    pub(super) fn new(store: &StoreHandle, client: &Client, authorizer: Authorizer, prefix: &str) -> Self {
         let prefix = prefix.to_owned().into();
         Self {
             store: store.clone(),
             client: client.clone(),
-            judge,
+            authorizer,
             prefix,
             reapers: Mutex::default(),
             left_behind: Mutex::default(),
@@ -55,10 +55,10 @@ impl ClientLeases {
     /// Starts and stops the reapers, and never returns. `former` has the earlier values of `txn.lease-prefix`. Only the
     /// reaper of the default space reports to `metrics`. Call this when the cluster is known to be transactional.
     pub async fn reap(&self, former: &[String], metrics: LeaseMetrics, logger: &Logger) {
-        let mut policies = self.judge.subscribe();
+        let mut policies = self.authorizer.subscribe();
         let mut metrics = Some(metrics);
         loop {
-            let wanted = reaped(self.judge.rules().policy(), &self.prefix, former);
+            let wanted = reaped(self.authorizer.rules().policy(), &self.prefix, former);
             self.reapers.lock().retain(|prefix, _| wanted.contains(prefix));
             let mut maybe_used = former.to_vec();
             for prefix in wanted {
@@ -97,7 +97,7 @@ impl ClientLeases {
     }
 
     fn prefix_of(&self, space: &str) -> Option<Bytes> {
-        let rules = self.judge.rules();
+        let rules = self.authorizer.rules();
         let is_setting = space == DEFAULT_SPACE && !rules.policy().enabled;
         if is_setting { Some(self.prefix.clone()) } else { rules.policy().space_prefix(space).map(Bytes::from) }
     }

@@ -45,11 +45,11 @@ pub(super) enum Way {
 
 /// Authorizes a request, and returns how to serve it. Removes the optional parts of the request for which the caller
 /// lacks WRITE.
-pub(super) fn judge(access: &Access, request: &mut Request, is_from_tikv: bool) -> Result<Way, Refusal> {
+pub(super) fn authorize(access: &Access, request: &mut Request, is_from_tikv: bool) -> Result<Way, Refusal> {
     let may_write = |keys: Keys<'_>| access.rights().allows(Need::Write(keys));
     // WRITE includes READ.
     let look = |keys: Keys<'_>| {
-        if may_write(keys) { Ok(Way::Direct) } else { access.judge(Need::Read(keys)).map(|()| Way::Reader) }
+        if may_write(keys) { Ok(Way::Direct) } else { access.authorize(Need::Read(keys)).map(|()| Way::Reader) }
     };
     match request {
         Request::Get(get) => return look(Keys::One(&get.key)),
@@ -72,7 +72,7 @@ pub(super) fn judge(access: &Access, request: &mut Request, is_from_tikv: bool) 
         // Only the replicator of a standby cluster sets an epoch, and it must be root (M8).
         Request::ScanLock(ScanLockRequest { epoch: 1.., .. })
         | Request::Prewrite(PrewriteRequest { epoch: 1.., .. }) => {
-            access.judge(Need::Root)?;
+            access.authorize(Need::Root)?;
         }
         Request::ScanLock(scan) => read(access, [Keys::Range(&scan.start_key, &scan.end_key)])?,
         Request::Validate(validate) => read(access, validate.ranges.iter().map(keys_of))?,
@@ -87,7 +87,7 @@ pub(super) fn judge(access: &Access, request: &mut Request, is_from_tikv: bool) 
         }
         // A log backup uses this request to learn the version of a region, so any user may send it. Keys that the user
         // may not read are removed from the answer.
-        Request::Waits(_) => access.judge(Need::User)?,
+        Request::Waits(_) => access.authorize(Need::User)?,
         Request::Prewrite(prewrite) => {
             mutate(access, &prewrite.mutations)?;
             // The first mutation's key is checked already, and is usually the primary. So skip it here.
@@ -111,30 +111,32 @@ pub(super) fn judge(access: &Access, request: &mut Request, is_from_tikv: bool) 
             write(access, keys.iter())?;
             return Ok(if keys.is_empty() { Way::Keyless } else { Way::Direct });
         }
-        Request::DeleteRange(delete) => access.judge(Need::Write(Keys::Range(&delete.start_key, &delete.end_key)))?,
+        Request::DeleteRange(delete) => {
+            access.authorize(Need::Write(Keys::Range(&delete.start_key, &delete.end_key)))?
+        }
         Request::RangeLock(lock) => {
-            access.judge(Need::Writer)?;
+            access.authorize(Need::Writer)?;
             // A transaction also asks for range locks on ranges that it only reads. These are dropped and not refused,
             // which is safe because any range lock may be lost (J13).
             lock.ranges.retain(|range| may_write(keys_of(range)));
         }
-        Request::Command(command) => return judge_command(access, command),
+        Request::Command(command) => return authorize_command(access, command),
         Request::Retire(retire) => {
-            access.judge(Need::Writer)?;
+            access.authorize(Need::Writer)?;
             read(access, retire.ranges.iter().map(keys_of))?;
         }
         Request::Renewal(renewal) if renewal.reaper == 0 => write(access, [&renewal.key])?,
         // These requests choose which servers track the expiry of leases, and which one revokes a lease. A user who
         // took such a slot would keep the servers from that work (X20, X21).
-        Request::Renewal(_) | Request::Seat(_) => access.judge(Need::Root)?,
-        Request::Gc(_) | Request::Detect(_) | Request::Group(_) | Request::Seal(_) => access.judge(Need::Root)?,
+        Request::Renewal(_) | Request::Seat(_) => access.authorize(Need::Root)?,
+        Request::Gc(_) | Request::Detect(_) | Request::Group(_) | Request::Seal(_) => access.authorize(Need::Root)?,
     }
     Ok(Way::Direct)
 }
 
 /// Authorizes the call of a stored procedure. Only a commit and a plain keep-alive name all keys that they touch, so
 /// only these run directly (J13).
-fn judge_command(access: &Access, command: &CommandRequest) -> Result<Way, Refusal> {
+fn authorize_command(access: &Access, command: &CommandRequest) -> Result<Way, Refusal> {
     if command.is_renewal {
         write(access, &command.keys)?;
     }
@@ -153,19 +155,19 @@ fn keys_of(range: &kvrpcpb::KeyRange) -> Keys<'_> {
 }
 
 fn read<'a>(access: &Access, all: impl IntoIterator<Item = Keys<'a>>) -> Result<(), Refusal> {
-    access.judge(Need::User)?;
-    all.into_iter().try_for_each(|keys| access.judge(Need::Read(keys)))
+    access.authorize(Need::User)?;
+    all.into_iter().try_for_each(|keys| access.authorize(Need::Read(keys)))
 }
 
 fn write<'a>(access: &Access, keys: impl IntoIterator<Item = &'a Bytes>) -> Result<(), Refusal> {
-    access.judge(Need::Writer)?;
-    keys.into_iter().try_for_each(|key| access.judge(Need::Write(Keys::One(key))))
+    access.authorize(Need::Writer)?;
+    keys.into_iter().try_for_each(|key| access.authorize(Need::Write(Keys::One(key))))
 }
 
 fn mutate(access: &Access, mutations: &[Mutation]) -> Result<(), Refusal> {
     write(access, mutations.iter().map(|mutation| &mutation.key))?;
     for Mutation { key, .. } in mutations.iter().filter(|mutation| mutation.value.len() > MAX_LISTING_BYTES) {
-        let record = access.issuer().and_then(|judge| judge.rules().policy().split_record(key));
+        let record = access.issuer().and_then(|authorizer| authorizer.rules().policy().split_record(key));
         if record.is_some_and(|(_, rest)| rest.starts_with(b"k/")) {
             let refusal = Refusal::Lacks(format!(
                 "the user {:?} may not reserve more than 64 KiB in {}: keep large data under another key",
@@ -187,7 +189,7 @@ pub(super) fn refusal_for_tikv(access: &Access, request: &Request, refusal: Refu
         Request::Commit(_) | Request::CheckSecondaryLocks(_) => true,
         Request::Prewrite(prewrite) => {
             prewrite.context.as_ref().is_some_and(|context| context.is_retry_request)
-                && access.issuer().is_some_and(|judge| judge.age() < LONGEST_REPEAT)
+                && access.issuer().is_some_and(|authorizer| authorizer.age() < LONGEST_REPEAT)
         }
         _ => false,
     };

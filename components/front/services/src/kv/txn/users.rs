@@ -53,7 +53,7 @@ impl Evaluator {
         deliver: Deliver,
     ) {
         let is_open = self.store().kind() == ClusterKind::Open;
-        let verdict = needs::judge(access, &mut request, conditions.is_from_tikv);
+        let verdict = needs::authorize(access, &mut request, conditions.is_from_tikv);
         // Check the quota after the rights, so that only a writer of the prefix learns of its quota.
         if verdict.is_ok()
             && let Some(outcome) = self.over_quota(&request, &conditions)

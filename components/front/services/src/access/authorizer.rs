@@ -22,7 +22,7 @@ use super::{Access, Admitted, table};
 
 /// Authorizes the requests of one process. Clones share their state.
 #[derive(Clone)]
-pub struct Judge(Arc<Parts>);
+pub struct Authorizer(Arc<Parts>);
 
 struct Parts {
     rules: watch::Sender<Arc<Rules>>,
@@ -51,7 +51,7 @@ struct Parts {
 
 struct Connected;
 
-impl Judge {
+impl Authorizer {
     /// Creates an authorizer. Rights are off until a policy is installed. Clients get no keys until
     /// [`set_member`](Self::set_member) says that the process is in its cluster.
     pub fn new(security: Security, logger: Logger) -> Self {
@@ -172,7 +172,7 @@ impl Judge {
     pub fn admit(&self, caller: Caller, method: &Method, call: &Uri) -> Result<Access, Refusal> {
         let need = table::need(caller.port, method, call.path());
         let access = self.access(caller, call.clone());
-        access.judge(need)?;
+        access.authorize(need)?;
         access.audit_command(method);
         Ok(access)
     }
@@ -185,17 +185,17 @@ impl Judge {
         let is_lost = rules.policy().is_lost();
         let is_served =
             self.0.is_member.load(Ordering::Relaxed) || table::is_served_outside_cluster(caller.port, call.path());
-        let can_judge = is_served && !is_lost || caller.port != Port::Etcd && caller.identity.is_store();
-        let rights = if can_judge { rules.rights_of(&caller) } else { Rights::UNKNOWN };
-        let admitted = Admitted { judge: self.clone(), caller, call, rights, generation: self.generation() };
+        let can_authorize = is_served && !is_lost || caller.port != Port::Etcd && caller.identity.is_store();
+        let rights = if can_authorize { rules.rights_of(&caller) } else { Rights::UNKNOWN };
+        let admitted = Admitted { authorizer: self.clone(), caller, call, rights, generation: self.generation() };
         Access(Some(Arc::new(admitted)), None)
     }
 
     /// Returns the check that ends a connection for raft messages as soon as its certificate is not root any more (J7).
     pub fn raft_gate(&self) -> net::Gate {
-        let judge = self.clone();
+        let authorizer = self.clone();
         Arc::new(move |caller| {
-            let access = judge.access(caller, Uri::from_static("/raft"));
+            let access = authorizer.access(caller, Uri::from_static("/raft"));
             Box::pin(async { access.revoked(Need::Root).await.to_string() })
         })
     }
@@ -249,12 +249,13 @@ mod tests {
 
     #[tokio::test]
     async fn an_open_stream_ends_when_the_server_leaves_its_cluster() {
-        let judge = Judge::new(Security::plain(), observe::discard_logger());
-        judge.set_member(true);
+        let authorizer = Authorizer::new(Security::plain(), observe::discard_logger());
+        authorizer.set_member(true);
         let caller = Caller { port: Port::Etcd, identity: rights::Identity::Plain, ..Caller::default() };
-        let mut end = pin!(judge.access(caller, Uri::from_static("/etcdserverpb.Watch/Watch")).revoked(Need::User));
+        let mut end =
+            pin!(authorizer.access(caller, Uri::from_static("/etcdserverpb.Watch/Watch")).revoked(Need::User));
         assert_eq!(end.as_mut().now_or_never(), None);
-        judge.set_member(false);
+        authorizer.set_member(false);
         assert_eq!(end.now_or_never(), Some(Refusal::UnknownPolicy));
     }
 }
