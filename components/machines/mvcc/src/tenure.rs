@@ -69,10 +69,10 @@ impl Memory {
         let reads = Arc::new(Reads { is_synced: true.into(), ..Reads::default() });
         let min_rows = u64::MAX;
         planted!("replica-keeps-gaps", min_rows = 1);
-        let tally_keys = 0;
-        planted!("replica-keeps-tallies", tally_keys = 2);
+        let cached_count_keys = 0;
+        planted!("replica-keeps-tallies", cached_count_keys = 2);
         let memory = Self { reads, replica: Some(Replica::default()), ..Self::default() };
-        memory.with_gap_bounds(GapBounds { min_rows, tally_keys, ..GapBounds::default() })
+        memory.with_gap_bounds(GapBounds { min_rows, cached_count_keys, ..GapBounds::default() })
     }
 
     /// Returns the pessimistic locks that exist only in this memory, and that the end of the tenure would lose (T30).

@@ -213,28 +213,28 @@ scenes! {
     // The resolver rolls an async commit back, and leaves the lock that it has met (TiDB 59494).
     the_primary_never_comes: 1;
 
-    // A tally follows only the rows that it has counted (G5).
-    // A reader takes a tally with a version above its timestamp (G5).
+    // A cached count follows only the rows that it has counted (G5).
+    // A reader takes a cached count with a version above its timestamp (G5).
     a_key_comes_between_counted_keys: 1;
-    // The newest timestamp of a tally lacks its deletes, or its gaps (G5).
+    // The newest timestamp of a cached count lacks its deletes, or its gaps (G5).
     a_count_passes_a_deleted_key: 1;
     // A count does not raise max_ts, or does not wait for writers (G5, T9).
     counts_meet_commits: 1;
-    // A new tally lacks the writes that run beside its count (G6).
+    // A new cached count lacks the writes that run beside its count (G6).
     a_tally_is_left_under_a_write: 1;
-    // A new tally lacks the rows with later versions (G5).
+    // A new cached count lacks the rows with later versions (G5).
     a_count_lies_before_a_version: 1;
-    // A new tally lacks its locked rows, or a correction passes their locks (G5).
+    // A new cached count lacks its locked rows, or a correction passes their locks (G5).
     a_counted_range_has_a_lock: 1;
     // A correction reads below the safe point (G5, T18).
     a_counted_key_is_swept: 1;
-    // A count takes a tally from after its snapshot (G5).
+    // A count takes a cached count from after its snapshot (G5).
     a_count_is_overtaken: 1;
-    // A tally outlives a range delete, or is left beside one (G6).
+    // A cached count outlives a range delete, or is left beside one (G6).
     a_counted_range_is_deleted: 1;
-    // A validation skips the range of a tally (G5).
+    // A validation skips the range of a cached count (G5).
     a_counted_range_is_validated: 1;
-    // A follower keeps tallies (G5).
+    // A follower keeps cached counts (G5).
     a_follower_counts: 1;
 
     // A new tenure keeps the old safe points of its store (T10, T18).

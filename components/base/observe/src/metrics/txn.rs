@@ -34,7 +34,7 @@ labels! {
 }
 
 labels! {
-    /// What has happened to a range that a region's leader remembers: a gap of deleted keys, or a tally of a count.
+    /// What has happened to a range that a region's leader remembers: a gap of deleted keys, or a cached count.
     GapEvent: "type" {
         /// A scan has passed its keys.
         Found = "found",

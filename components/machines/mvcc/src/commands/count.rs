@@ -16,7 +16,7 @@ use super::access::scan_range;
 use super::read::{Meaning, Reader};
 use super::walk::{Direction, NO_ROWS, Query, Row, Walk};
 use crate::context::Context;
-use crate::gaps::{Tally, TallyWatch};
+use crate::gaps::{CachedCount, CachedCountWatch};
 use crate::history;
 use crate::record::Lock;
 use crate::tenure::Memory;
@@ -24,7 +24,7 @@ use crate::versions::{Version, plain};
 
 /// What a count keeps between its slices, the pieces in which a long read is evaluated.
 pub(super) struct Count {
-    watch: TallyWatch,
+    watch: CachedCountWatch,
     range: KeyRange,
     /// Whether the range has only etcd's keys, whose versions stay until etcd's compaction (E15).
     is_kept: bool,
@@ -33,11 +33,11 @@ pub(super) struct Count {
     /// How many keys were counted by reading them.
     pub(super) read: u64,
     /// How many keys were taken from cached counts.
-    pub(super) tallied: u64,
+    pub(super) cached_keys: u64,
     /// The cached count for the keys that were counted last. It may still grow.
-    open: Option<(Arc<Tally>, Source)>,
+    open: Option<(Arc<CachedCount>, Source)>,
     /// The new cached counts of this slice.
-    found: Vec<Arc<Tally>>,
+    found: Vec<Arc<CachedCount>>,
     is_over: bool,
 }
 
@@ -62,12 +62,12 @@ impl Count {
             return None;
         }
         Some(Box::new(Self {
-            watch: memory.gaps.watch_tallies(at)?,
+            watch: memory.gaps.watch_cached_counts(at)?,
             range: scan_range(request),
             is_kept: history::encloses(&request.start_key, &request.end_key),
             max_read: request.skip.into(),
             read: 0,
-            tallied: 0,
+            cached_keys: 0,
             open: None,
             found: Vec::new(),
             is_over: false,
@@ -90,14 +90,14 @@ impl Count {
                 break;
             }
             let mut ahead =
-                known.starting_at(&rest.start).iter().take_while(|tally| rest.encloses(&tally.range)).peekable();
-            let here = ahead.next_if(|tally| tally.range.start == rest.start);
+                known.starting_at(&rest.start).iter().take_while(|cached| rest.encloses(&cached.range)).peekable();
+            let here = ahead.next_if(|cached| cached.range.start == rest.start);
             let end = ahead.next().map_or(&rest.end, |next| &next.range.start).clone();
-            *rest = match here.map(|tally| self.correct(context, reader, tally)).transpose()?.flatten() {
-                Some((tally, source)) => {
-                    let behind = behind(rest, &tally.range.end);
+            *rest = match here.map(|cached| self.correct(context, reader, cached)).transpose()?.flatten() {
+                Some((cached, source)) => {
+                    let behind = behind(rest, &cached.range.end);
                     context.mvcc.metrics().tallies[GapEvent::Skipped].inc();
-                    self.take(tally, source, reader.at);
+                    self.take(cached, source, reader.at);
                     behind
                 }
                 None => self.read_chunk(context, reader, walk, rest, end)?,
@@ -117,12 +117,12 @@ impl Count {
         &self,
         context: Context<'_>,
         reader: &Reader<'_>,
-        known: &Arc<Tally>,
-    ) -> Result<Option<(Arc<Tally>, Source)>, ReadError> {
+        known: &Arc<CachedCount>,
+    ) -> Result<Option<(Arc<CachedCount>, Source)>, ReadError> {
         let is_too_new = known.newest > reader.at && !planted!("tally-for-older-reader");
         // A count whose range ends inside a cached count must read that part. So a cached count that has grown large is
         // read again, which divides it.
-        if is_too_new || known.keys > 2 * self.watch.bounds().tally_keys {
+        if is_too_new || known.keys > 2 * self.watch.bounds().cached_count_keys {
             return Ok(None);
         }
         if known.changed.is_empty() {
@@ -134,7 +134,7 @@ impl Count {
             return Ok(None);
         }
         let versions = context.versions();
-        let mut tally = Tally { at: reader.at, changed: Vec::new(), range: known.range.clone(), ..**known };
+        let mut cached = CachedCount { at: reader.at, changed: Vec::new(), range: known.range.clone(), ..**known };
         for row in &known.changed {
             let lock = context.lock(row)?;
             if matters(reader, row, lock.as_ref())? && !planted!("tally-passes-lock") {
@@ -146,32 +146,32 @@ impl Count {
             let (before, now) = (visible(known.at)?, visible(reader.at)?);
             planted!("tally-knows-only-its-rows", now = now.filter(|_| before.is_some()));
             let keys = |version: &Option<Version>| u64::from(version.as_ref().is_some_and(Version::has_value));
-            let Some(sum) = (tally.keys + keys(&now)).checked_sub(keys(&before)) else { return Ok(None) };
-            tally.keys = sum;
-            tally.newest = now.map_or(tally.newest, |version| version.commit_ts.max(tally.newest));
+            let Some(sum) = (cached.keys + keys(&now)).checked_sub(keys(&before)) else { return Ok(None) };
+            cached.keys = sum;
+            cached.newest = now.map_or(cached.newest, |version| version.commit_ts.max(cached.newest));
             if lock.is_some() || is_above(reader.at) {
-                tally.change(row);
+                cached.change(row);
             }
         }
-        Ok(Some((Arc::new(tally), Source::Renewed)))
+        Ok(Some((Arc::new(cached), Source::Renewed)))
     }
 
     /// Adds a cached count to the result. Small neighbours are joined, or the cached counts of deleted keys would pile
     /// up.
-    fn take(&mut self, tally: Arc<Tally>, source: Source, at: Timestamp) {
-        self.tallied += tally.keys;
-        let size = self.watch.bounds().tally_keys;
-        if let Some((open, source)) = self.open.as_mut().filter(|(open, _)| open.keys + tally.keys <= size) {
+    fn take(&mut self, cached: Arc<CachedCount>, source: Source, at: Timestamp) {
+        self.cached_keys += cached.keys;
+        let size = self.watch.bounds().cached_count_keys;
+        if let Some((open, source)) = self.open.as_mut().filter(|(open, _)| open.keys + cached.keys <= size) {
             let open = Arc::make_mut(open);
-            open.range.end = tally.range.end.clone();
-            open.keys += tally.keys;
+            open.range.end = cached.range.end.clone();
+            open.keys += cached.keys;
             open.at = at;
-            open.newest = open.newest.max(tally.newest);
-            open.changed.extend_from_slice(&tally.changed);
+            open.newest = open.newest.max(cached.newest);
+            open.changed.extend_from_slice(&cached.changed);
             *source = Source::Renewed;
         } else {
             self.close();
-            self.open = Some((tally, source));
+            self.open = Some((cached, source));
         }
     }
 
@@ -185,7 +185,7 @@ impl Count {
         rest: &KeyRange,
         end: Bytes,
     ) -> Result<KeyRange, ReadError> {
-        let size = self.watch.bounds().tally_keys;
+        let size = self.watch.bounds().cached_count_keys;
         if self.open.as_ref().is_some_and(|(open, source)| *source != Source::Rows || open.keys >= size) {
             self.close();
         }
@@ -210,8 +210,13 @@ impl Count {
         }
         self.read += keys;
         if !part.is_empty() {
-            let new =
-                || Tally { range: part.clone(), keys: 0, at: reader.at, newest: chunk.newest, changed: Vec::new() };
+            let new = || CachedCount {
+                range: part.clone(),
+                keys: 0,
+                at: reader.at,
+                newest: chunk.newest,
+                changed: Vec::new(),
+            };
             let open = Arc::make_mut(&mut self.open.get_or_insert_with(|| (Arc::new(new()), Source::Rows)).0);
             // Copy the key: a row shares a buffer with the other rows of its chunk, and would keep it alive.
             open.range.end = Bytes::copy_from_slice(&part.end);
@@ -230,15 +235,15 @@ impl Count {
     /// Ends the open cached count, and keeps it if it is new. A few keys at either end of the request's range are not
     /// cached: they would replace a cached count that reaches across that end, and small ranges need none.
     fn close(&mut self) {
-        let Some((tally, source)) = self.open.take() else { return };
-        let is_edge = tally.range.start == self.range.start || tally.range.end == self.range.end;
+        let Some((cached, source)) = self.open.take() else { return };
+        let is_edge = cached.range.start == self.range.start || cached.range.end == self.range.end;
         let is_new = match source {
-            Source::Rows => !is_edge || tally.keys >= self.watch.bounds().tally_keys,
+            Source::Rows => !is_edge || cached.keys >= self.watch.bounds().cached_count_keys,
             Source::Known => false,
             Source::Renewed => true,
         };
         if is_new {
-            self.found.push(tally);
+            self.found.push(cached);
         }
     }
 }

@@ -109,7 +109,7 @@ pub(super) fn scan(
         if count.read >= skip as u64 && request.max_bytes > 0 {
             max_bytes = 1;
         }
-        (skip, counted) = (0, count.read + count.tallied);
+        (skip, counted) = (0, count.read + count.cached_keys);
     }
     let pairs = &mut progress.pairs;
     // A short page tells the client that the region has no more keys. So read on until the page is full.
@@ -185,11 +185,11 @@ pub(super) fn validate(
         }
         let rest = progress.rest.get_or_insert_with(|| key::encode_range(&range.start_key, &range.end_key));
         if planted!("validate-uses-tallies")
-            && let Some(mut watch) = context.memory.gaps.watch_tallies(reader.at)
-            && let Some(tally) =
+            && let Some(mut watch) = context.memory.gaps.watch_cached_counts(reader.at)
+            && let Some(cached) =
                 watch.known().starting_at(&rest.start).first().filter(|it| it.range.start == rest.start)
         {
-            rest.start = tally.range.end.clone();
+            rest.start = cached.range.end.clone();
         }
         let chunk = progress.gaps.reader().0.next(context, rest, query)?;
         for Row { row, version, lock } in chunk.rows {

@@ -10,11 +10,11 @@
 //! A gap must never change the answer of a scan. So each write takes its rows out of all gaps before it begins. A write
 //! can also be applied after the snapshot of a running scan. Therefore the tenure lists its running writes, and while
 //! scans run it keeps a *journal* of the writes that have ended. Together, these two name each row in which two
-//! snapshots may differ. The cached counts in [`tallies`] use the same two lists.
+//! snapshots may differ. The cached counts in [`cached_counts`] use the same two lists.
 
+mod cached_counts;
 mod list;
 mod room;
-mod tallies;
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -26,12 +26,12 @@ use observe::metrics::txn::GapEvent;
 use parking_lot::{Mutex, MutexGuard};
 use types::{Timestamp, planted};
 
+use self::cached_counts::CachedCountList;
+pub(crate) use self::cached_counts::{CachedCount, CachedCountWatch, RunningRangeDelete};
 use self::list::GapList;
 pub(crate) use self::list::{Chain, Gap};
 pub(crate) use self::room::GapRoom;
 use self::room::Share;
-use self::tallies::TallyList;
-pub(crate) use self::tallies::{RunningRangeDelete, Tally, TallyWatch};
 use crate::limits::MAX_KEY_BYTES;
 
 /// The most bytes that the start and end keys of a gap or a cached count may have together. The bound is needed because
@@ -62,7 +62,7 @@ pub struct GapBounds {
     /// The most bytes in the gaps and cached counts of all tenures of the store.
     pub max_store_bytes: usize,
     /// The number of keys that a new cached count covers. Zero turns cached counts off.
-    pub tally_keys: u64,
+    pub cached_count_keys: u64,
     /// The most changed rows of a cached count. To read one changed row costs as much as to scan 10 to 20 neighbouring
     /// rows.
     pub max_changed_rows: usize,
@@ -75,7 +75,7 @@ impl Default for GapBounds {
             max_gaps: 64,
             max_journal_bytes: 1 << 20,
             max_store_bytes: 64 << 20,
-            tally_keys: 256,
+            cached_count_keys: 256,
             max_changed_rows: 16,
         }
     }
@@ -95,7 +95,7 @@ struct State {
     list: Arc<GapList>,
     /// The cached counts. If one of them contains a row of a running write, it lists that row as changed. Running
     /// counts share the list.
-    tallies: Arc<TallyList>,
+    cached_counts: Arc<CachedCountList>,
     /// The largest read timestamp of any count so far. The count has raised max_ts, so a write that begins now commits
     /// above this timestamp (T9).
     counted_at: Timestamp,
@@ -185,7 +185,7 @@ impl Gaps {
         if cuts {
             rows.iter().for_each(|row| cut(&mut state.list, row));
         }
-        let changes = !state.tallies.is_empty() && state.change_tallies((&rows, floor), self.bounds, store);
+        let changes = !state.cached_counts.is_empty() && state.change_cached_counts((&rows, floor), self.bounds, store);
         let number = state.next_write;
         state.next_write += 1;
         state.writes.insert(number, (rows, floor));
@@ -199,7 +199,8 @@ impl Gaps {
     /// Raises this tenure's share of the store's memory budget to the present size of its lists. If the budget is then
     /// exceeded, the tenures whose shares grew longest ago lose all their gaps and cached counts (G4).
     fn take_room(self: &Arc<Self>, mut state: MutexGuard<'_, State>, store: SharedByGaps<'_>) {
-        let bytes = (size_of::<Self>() + state.list.bytes() + state.tallies.bytes()).next_multiple_of(SHARE_STEP_BYTES);
+        let bytes =
+            (size_of::<Self>() + state.list.bytes() + state.cached_counts.bytes()).next_multiple_of(SHARE_STEP_BYTES);
         if state.share.is_some_and(|share| share.bytes >= bytes) {
             return;
         }
@@ -215,9 +216,9 @@ impl Gaps {
             // The owner may have got a new share meanwhile.
             if state.share.is_some_and(|share| share.number == number) {
                 store.metrics.gaps[GapEvent::Lost].inc_by(state.list.len() as u64);
-                store.metrics.tallies[GapEvent::Lost].inc_by(state.tallies.len() as u64);
+                store.metrics.tallies[GapEvent::Lost].inc_by(state.cached_counts.len() as u64);
                 state.list = Arc::default();
-                state.tallies = Arc::default();
+                state.cached_counts = Arc::default();
                 state.share = None;
             }
         }
@@ -242,8 +243,8 @@ impl Gaps {
 
     /// Returns the number of keys in each cached count.
     #[cfg(test)]
-    pub(crate) fn tallies(&self) -> Vec<u64> {
-        self.state.lock().tallies.starting_at(&[]).iter().map(|tally| tally.keys).collect()
+    pub(crate) fn cached_counts(&self) -> Vec<u64> {
+        self.state.lock().cached_counts.starting_at(&[]).iter().map(|cached| cached.keys).collect()
     }
 }
 

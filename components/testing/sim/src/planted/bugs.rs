@@ -247,20 +247,20 @@ bugs! {
     a_gap_that_outlives_a_write: "gap-outlives-write", "G3", Calm with Txn,
         "A write into a range of deleted keys does not cut the gap, so scans skip its key.",
         &[("versions", ""), ("isolation", "")];
-    a_tally_that_outlives_a_write: "tally-outlives-write", "G6", Calm with Txn,
+    a_cached_count_that_outlives_a_write: "tally-outlives-write", "G6", Calm with Txn,
         "A write into a counted range notes no changed row.",
         &[("versions", "counts")];
-    a_tally_of_its_rows_alone: "tally-knows-only-its-rows", "G5", Calm in a_key_comes_between_counted_keys,
-        "A tally follows only the rows that it has counted, and misses a new key between them.",
+    a_cached_count_of_its_rows_alone: "tally-knows-only-its-rows", "G5", Calm in a_key_comes_between_counted_keys,
+        "A cached count follows only the rows that it has counted, and misses a new key between them.",
         &[("versions", "counts")];
-    a_tally_for_an_older_reader: "tally-for-older-reader", "G5", Calm in a_key_comes_between_counted_keys,
-        "A reader takes a tally that has counted a version above its timestamp.",
+    a_cached_count_for_an_older_reader: "tally-for-older-reader", "G5", Calm in a_key_comes_between_counted_keys,
+        "A reader takes a cached count that has counted a version above its timestamp.",
         &[("versions", "counts")];
-    a_tally_that_forgets_deletes: "tally-forgets-deletes", "G5", Calm in a_count_passes_a_deleted_key,
-        "The newest timestamp of a tally is that of its newest put.",
+    a_cached_count_that_forgets_deletes: "tally-forgets-deletes", "G5", Calm in a_count_passes_a_deleted_key,
+        "The newest timestamp of a cached count is that of its newest put.",
         &[("versions", "counts")];
-    a_tally_that_forgets_gaps: "tally-forgets-gaps", "G5", Calm in a_count_passes_a_deleted_key,
-        "The newest timestamp of a tally lacks the deletes in the gaps that its count has skipped.",
+    a_cached_count_that_forgets_gaps: "tally-forgets-gaps", "G5", Calm in a_count_passes_a_deleted_key,
+        "The newest timestamp of a cached count lacks the deletes in the gaps that its count has skipped.",
         &[("versions", "counts")];
     a_count_that_keeps_max_ts: "count-keeps-max-ts", "T9", Calm in counts_meet_commits,
         "A count does not raise max_ts.",
@@ -268,35 +268,35 @@ bugs! {
     a_count_that_passes_writers: "count-passes-writers", "T9", Calm in counts_meet_commits,
         "A count does not wait for the writers of its range.",
         &[("versions", "")];
-    a_tally_that_misses_a_running_write: "tally-misses-running-write", "G6", Calm in a_tally_is_left_under_a_write,
-        "A new tally lacks the writes that have run beside its count.",
+    a_cached_count_that_misses_a_running_write: "tally-misses-running-write", "G6", Calm in a_tally_is_left_under_a_write,
+        "A new cached count lacks the writes that have run beside its count.",
         &[("versions", "counts")];
-    a_tally_that_forgets_newer_rows: "tally-forgets-newer-rows", "G5", Calm in a_count_lies_before_a_version,
-        "A row with a version above the count is no changed row of the new tally.",
+    a_cached_count_that_forgets_newer_rows: "tally-forgets-newer-rows", "G5", Calm in a_count_lies_before_a_version,
+        "A row with a version above the count is no changed row of the new cached count.",
         &[("versions", "counts")];
-    a_tally_that_forgets_locked_rows: "tally-forgets-locked-rows", "G5", Calm in a_counted_range_has_a_lock,
-        "A row whose lock the count has passed is no changed row of the new tally.",
+    a_cached_count_that_forgets_locked_rows: "tally-forgets-locked-rows", "G5", Calm in a_counted_range_has_a_lock,
+        "A row whose lock the count has passed is no changed row of the new cached count.",
         &[("versions", "counts")];
-    a_tally_that_passes_a_lock: "tally-passes-lock", "G5", Calm in a_counted_range_has_a_lock,
+    a_cached_count_that_passes_a_lock: "tally-passes-lock", "G5", Calm in a_counted_range_has_a_lock,
         "A correction reads the versions of a changed row, and ignores its lock.",
         &[("versions", "counts")];
-    a_tally_below_the_safe_point: "tally-below-safe-point", "G5", Calm in a_counted_key_is_swept,
+    a_cached_count_below_the_safe_point: "tally-below-safe-point", "G5", Calm in a_counted_key_is_swept,
         "A correction reads a row at a timestamp that GC has passed.",
         &[("versions", "counts")];
-    a_tally_from_after_the_snapshot: "tally-after-snapshot", "G5", Calm in a_count_is_overtaken,
-        "A count takes a tally that rests on a GC pass which its snapshot lacks.",
+    a_cached_count_from_after_the_snapshot: "tally-after-snapshot", "G5", Calm in a_count_is_overtaken,
+        "A count takes a cached count that rests on a GC pass which its snapshot lacks.",
         &[("versions", "counts")];
-    a_tally_that_outlives_a_range_delete: "tally-outlives-range-delete", "G6", Calm in a_counted_range_is_deleted,
-        "A range delete leaves the tallies, as it leaves the gaps.",
+    a_cached_count_that_outlives_a_range_delete: "tally-outlives-range-delete", "G6", Calm in a_counted_range_is_deleted,
+        "A range delete leaves the cached counts, as it leaves the gaps.",
         &[("scene", "must lack the deleted range")];
-    a_tally_that_misses_a_range_delete: "tally-misses-range-delete", "G6", Calm in a_counted_range_is_deleted,
-        "A count leaves a tally although a range delete has come since its snapshot.",
+    a_cached_count_that_misses_a_range_delete: "tally-misses-range-delete", "G6", Calm in a_counted_range_is_deleted,
+        "A count leaves a cached count although a range delete has come since its snapshot.",
         &[("scene", "must lack the deleted range")];
-    a_validation_that_uses_tallies: "validate-uses-tallies", "G5", Calm in a_counted_range_is_validated,
-        "A validation skips the range of a tally.",
+    a_validation_that_uses_cached_counts: "validate-uses-tallies", "G5", Calm in a_counted_range_is_validated,
+        "A validation skips the range of a cached count.",
         &[("scene", "must see the new value")];
-    a_follower_that_keeps_tallies: "replica-keeps-tallies", "G5", Calm in a_follower_counts,
-        "A follower adds up the tallies of its earlier counts.",
+    a_follower_that_keeps_cached_counts: "replica-keeps-tallies", "G5", Calm in a_follower_counts,
+        "A follower adds up the cached counts of its earlier reads.",
         &[("versions", "counts")];
     a_walk_that_is_never_due: "walk-never-due", "T19", Calm in the_first_region_changes_leaders,
         "The leader of the first region never begins a resolve-locks pass.",

@@ -1,4 +1,4 @@
-//! Scenes of counts and their tallies (G5, G6). A tally of the simulator has two keys.
+//! Scenes of counts and of their cache (G5, G6). A cached count of the simulator has two keys.
 
 use mvcc::Answer;
 use proto::kvrpcpb::{self, Context, DeleteRangeRequest, Op, ScanRequest, ScanResponse};
@@ -18,7 +18,7 @@ fn delete_range(start: &'static str, end: &'static str) -> DeleteRangeRequest {
 }
 
 impl StagedCluster<'_> {
-    /// The keys `a` and `c` have values, so the first tally has `b` in its middle.
+    /// The keys `a` and `c` have values, so the first cached count has `b` in its middle.
     fn open_for_counts(&mut self) -> Played {
         self.open()?;
         ["a", "c"].into_iter().try_for_each(|key| self.put(key))
@@ -50,7 +50,7 @@ impl StagedCluster<'_> {
     }
 }
 
-/// A key is put between the keys of a tally, and deleted again. Readers come late.
+/// A key is put between the keys of a cached count, and deleted again. Readers come late.
 pub(super) fn a_key_comes_between_counted_keys(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_for_counts()?;
     let before = stage.timestamp()?;
@@ -69,7 +69,7 @@ pub(super) fn a_count_passes_a_deleted_key(stage: &mut StagedCluster<'_>) -> Pla
         stage.put("b")?;
         let before = stage.timestamp()?;
         stage.delete("b")?;
-        // A new tenure has neither tallies nor gaps.
+        // A new tenure has neither cached counts nor gaps.
         stage.lead("a", 1 + usize::from(has_gap))?;
         let now = stage.timestamp()?;
         if has_gap {
@@ -95,7 +95,7 @@ pub(super) fn counts_meet_commits(stage: &mut StagedCluster<'_>) -> Played {
     stage.wait(write).map(drop)
 }
 
-/// A count leaves its tally while a later put waits for apply.
+/// A count leaves its cached count while a later put waits for apply.
 pub(super) fn a_tally_is_left_under_a_write(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_for_counts()?;
     let version = stage.timestamp()?;
@@ -137,7 +137,7 @@ pub(super) fn a_counted_key_is_swept(stage: &mut StagedCluster<'_>) -> Played {
     stage.count_now().map(drop)
 }
 
-/// A count rests after its snapshot. One of its keys is deleted and swept, and another count leaves a tally.
+/// A count rests after its snapshot. One of its keys is deleted and swept, and another count leaves a cached count.
 pub(super) fn a_count_is_overtaken(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_for_counts()?;
     stage.put("b")?;
@@ -152,7 +152,7 @@ pub(super) fn a_count_is_overtaken(stage: &mut StagedCluster<'_>) -> Played {
     require(matches!(&answer, Ok(Answer::Scan(counted)) if counted.error.is_none()), "the count must end", answer)
 }
 
-/// A range delete follows a count. Another one comes between the snapshot of a count and its tally.
+/// A range delete follows a count. Another one comes between the snapshot of a count and its cached count.
 pub(super) fn a_counted_range_is_deleted(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_for_counts()?;
     stage.count_now()?;

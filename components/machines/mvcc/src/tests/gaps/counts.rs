@@ -75,44 +75,44 @@ fn a_count_reads_each_changed_row_once() {
 }
 
 #[test]
-fn a_small_range_gets_no_tally_and_nor_does_a_scan() {
-    assert!(Tenure::counted(255).memory.gaps.tallies().is_empty());
+fn a_small_range_gets_no_cached_count_and_nor_does_a_scan() {
+    assert!(Tenure::counted(255).memory.gaps.cached_counts().is_empty());
     let mut tenure = Tenure::new(GapBounds::default());
     tenure.commit(Op::Put, 0..1000);
     tenure.scan_now(1000, false);
     assert_eq!(tenure.count(count(MAX)).0, 1000);
-    assert!(tenure.memory.gaps.tallies().is_empty());
+    assert!(tenure.memory.gaps.cached_counts().is_empty());
 }
 
 #[test]
-fn tallies_are_divided_when_they_grow_and_joined_when_they_shrink() {
+fn cached_counts_are_divided_when_they_grow_and_joined_when_they_shrink() {
     let mut tenure = Tenure::counted(1024);
     for number in 0..600 {
         let start_ts = tenure.timestamp();
         tenure.serve(one_phase(prewrite(vec![put(&format!("{}/{number}", name(0)), "")], start_ts)));
         assert_eq!(tenure.count_now().0, 1025 + number);
-        assert!(tenure.memory.gaps.tallies().iter().all(|keys| *keys <= 513));
+        assert!(tenure.memory.gaps.cached_counts().iter().all(|keys| *keys <= 513));
     }
-    let before = tenure.memory.gaps.tallies().len();
+    let before = tenure.memory.gaps.cached_counts().len();
     for number in 256..1024 {
         tenure.commit(Op::Del, [2 * number]);
         tenure.count_now();
     }
     assert_eq!(tenure.count_now().0, 856);
-    assert!(tenure.memory.gaps.tallies().len() <= before - 2, "{:?}", tenure.memory.gaps.tallies());
+    assert!(tenure.memory.gaps.cached_counts().len() <= before - 2, "{:?}", tenure.memory.gaps.cached_counts());
 }
 
 #[test]
-fn too_many_changes_cost_one_tally() {
+fn too_many_changes_cost_one_cached_count() {
     let mut tenure = Tenure::counted(1024);
     tenure.commit(Op::Del, (300..317).map(|number| 2 * number));
-    assert_eq!(tenure.memory.gaps.tallies(), [256; 3]);
+    assert_eq!(tenure.memory.gaps.cached_counts(), [256; 3]);
     assert_eq!(tenure.count_now().0, 1007);
     assert_eq!(tenure.count_now(), (1007, 1));
 }
 
 #[test]
-fn a_count_of_the_past_leaves_the_tallies_of_the_present() {
+fn a_count_of_the_past_leaves_the_cached_counts_of_the_present() {
     let mut tenure = Tenure::counted(1024);
     let past = tenure.timestamp();
     tenure.commit(Op::Put, [1]);
@@ -136,7 +136,7 @@ fn only_keys_that_are_read_count_for_the_bound_of_a_request() {
 }
 
 #[test]
-fn a_tally_without_changes_outlives_the_safe_point() {
+fn a_cached_count_without_changes_outlives_the_safe_point() {
     let mut tenure = Tenure::counted(1024);
     let safe_point = tenure.timestamp();
     tenure.region.learn(safe_point);
@@ -146,9 +146,9 @@ fn a_tally_without_changes_outlives_the_safe_point() {
 }
 
 #[test]
-fn the_history_point_keeps_only_the_tallies_of_its_keys() {
+fn the_history_point_keeps_only_the_cached_counts_of_its_keys() {
     for (prefix, is_kept) in [("etcd/k/", true), ("etcd/l/", false)] {
-        let mut tenure = Tenure::new(GapBounds { tally_keys: 100, ..GapBounds::default() });
+        let mut tenure = Tenure::new(GapBounds { cached_count_keys: 100, ..GapBounds::default() });
         let write = |tenure: &mut Tenure, op: Op, numbers: std::ops::Range<u64>| {
             let mutations = numbers.map(|number| mutation(op, &format!("{prefix}{number:03}"))).collect();
             let start_ts = tenure.timestamp();
@@ -173,7 +173,7 @@ fn the_history_point_keeps_only_the_tallies_of_its_keys() {
 }
 
 #[test]
-fn a_commit_below_an_invented_timestamp_takes_the_tally_away() {
+fn a_commit_below_an_invented_timestamp_takes_the_cached_count_away() {
     let mut tenure = Tenure::new(GapBounds::default());
     tenure.commit(Op::Put, 1..=256);
     let invented = tenure.now + 1000;
@@ -201,20 +201,20 @@ fn a_count_ends_at_a_lock_that_blocks_it() {
 }
 
 #[test]
-fn a_range_delete_takes_only_its_own_tallies() {
+fn a_range_delete_takes_only_its_own_cached_counts() {
     let mut tenure = Tenure::counted(1024);
     let (start_key, end_key) = (bytes(&name(600)), bytes(&name(610)));
     tenure.serve(DeleteRangeRequest { start_key, end_key, ..Default::default() });
-    assert_eq!(tenure.memory.gaps.tallies(), [256; 3]);
+    assert_eq!(tenure.memory.gaps.cached_counts(), [256; 3]);
     assert_eq!(tenure.count_now().0, 1019);
 }
 
 #[test]
-fn tallies_count_for_the_memory_of_the_store() {
-    for (max_store_bytes, tallies) in [(1 << 20, 200), (16 << 10, 0)] {
-        let mut tenure = Tenure::new(GapBounds { tally_keys: 2, max_store_bytes, ..GapBounds::default() });
+fn cached_counts_count_for_the_memory_of_the_store() {
+    for (max_store_bytes, cached_counts) in [(1 << 20, 200), (16 << 10, 0)] {
+        let mut tenure = Tenure::new(GapBounds { cached_count_keys: 2, max_store_bytes, ..GapBounds::default() });
         tenure.commit(Op::Put, 0..400);
         assert_eq!(tenure.count_now().0, 400);
-        assert_eq!(tenure.memory.gaps.tallies().len(), tallies);
+        assert_eq!(tenure.memory.gaps.cached_counts().len(), cached_counts);
     }
 }

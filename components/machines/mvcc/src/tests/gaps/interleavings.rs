@@ -132,7 +132,7 @@ impl World {
 
     /// Declares a read once more, with the leader's gaps and cached counts hidden, and returns that twin.
     fn twin(&mut self, request: &Request) -> Running {
-        let none = Arc::new(Gaps::new(GapBounds { min_rows: u64::MAX, tally_keys: 0, ..GapBounds::default() }));
+        let none = Arc::new(Gaps::new(GapBounds { min_rows: u64::MAX, cached_count_keys: 0, ..GapBounds::default() }));
         let gaps = std::mem::replace(&mut self.tenure.memory.gaps, none);
         let mut twin = Running::new(request.clone());
         self.tenure.declare(&mut twin);
@@ -232,7 +232,7 @@ fn run(seed: u64, is_counted: bool) -> Tenure {
         min_rows: 1 + rng.below(3),
         max_gaps: 1 + rng.below(8) as usize,
         max_journal_bytes,
-        tally_keys: 1 + rng.below(4),
+        cached_count_keys: 1 + rng.below(4),
         max_changed_rows: 1 + rng.below(6) as usize,
         ..GapBounds::default()
     };
@@ -264,7 +264,7 @@ fn gaps_change_no_answer() {
 }
 
 #[test]
-fn tallies_change_no_count() {
+fn cached_counts_change_no_count() {
     let mut events = [0; 3];
     for seed in 0..80 {
         let tenure = run(seed, true);

@@ -19,14 +19,14 @@ use crate::observation::Event;
 /// The steps of a request's first slice, as `layer` counts them.
 const FIRST_SLICE: u64 = 1024;
 
-/// Simulated data have few dead rows. So one is a gap, two keys are a tally, and a few gaps or writes reach the bounds
-/// (G4, G6).
+/// Simulated data have few dead rows. So one is a gap, two keys are a cached count, and a few gaps or writes reach the
+/// bounds (G4, G6).
 const GAP_BOUNDS: GapBounds = GapBounds {
     min_rows: 1,
     max_gaps: 3,
     max_journal_bytes: 256,
     max_store_bytes: 8 << 10,
-    tally_keys: 2,
+    cached_count_keys: 2,
     max_changed_rows: 3,
 };
 

@@ -20,7 +20,7 @@ use super::{GapBounds, Gaps, MAX_BORDER_BYTES, SharedByGaps, State, Watch};
 
 /// A cached count: how many keys of a range have a value at the timestamp `at`.
 #[derive(Clone, Debug)]
-pub(crate) struct Tally {
+pub(crate) struct CachedCount {
     /// The counted range. It never begins or ends among the versions of one row. The space between the rows belongs to
     /// the range, so the insert of a new key is a change too.
     pub(crate) range: KeyRange,
@@ -33,7 +33,7 @@ pub(crate) struct Tally {
     pub(crate) changed: Vec<Bytes>,
 }
 
-impl Tally {
+impl CachedCount {
     /// Adds a row to the changed rows. The row is copied, because a slice would keep a large buffer alive.
     pub(crate) fn change(&mut self, row: &[u8]) {
         if !self.has_changed(row) {
@@ -53,18 +53,18 @@ impl Tally {
 
 /// Cached counts in the order of their keys. No range is empty, and no two overlap.
 #[derive(Clone, Default)]
-pub(crate) struct TallyList {
-    tallies: Vec<Arc<Tally>>,
+pub(crate) struct CachedCountList {
+    cached_counts: Vec<Arc<CachedCount>>,
     bytes: usize,
 }
 
-impl TallyList {
+impl CachedCountList {
     pub(super) fn len(&self) -> usize {
-        self.tallies.len()
+        self.cached_counts.len()
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.tallies.is_empty()
+        self.cached_counts.is_empty()
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -72,33 +72,34 @@ impl TallyList {
     }
 
     /// Returns the cached counts whose ranges begin at or after a key.
-    pub(crate) fn starting_at(&self, start: &[u8]) -> &[Arc<Tally>] {
-        &self.tallies[self.tallies.partition_point(|tally| &tally.range.start[..] < start)..]
+    pub(crate) fn starting_at(&self, start: &[u8]) -> &[Arc<CachedCount>] {
+        &self.cached_counts[self.cached_counts.partition_point(|cached| &cached.range.start[..] < start)..]
     }
 
     /// Returns the indexes of the cached counts that share a key with `range`, which must not be empty.
     fn overlapped(&self, range: &KeyRange) -> std::ops::Range<usize> {
-        let first = self.tallies.partition_point(|tally| !tally.range.is_below_end(&range.start));
-        first..self.tallies.partition_point(|tally| range.is_below_end(&tally.range.start))
+        let first = self.cached_counts.partition_point(|cached| !cached.range.is_below_end(&range.start));
+        first..self.cached_counts.partition_point(|cached| range.is_below_end(&cached.range.start))
     }
 
-    fn replace(&mut self, places: std::ops::Range<usize>, new: Option<Arc<Tally>>) {
+    fn replace(&mut self, places: std::ops::Range<usize>, new: Option<Arc<CachedCount>>) {
         if let Some(new) = &new {
             let precedes = |low: &KeyRange, high: &KeyRange| !low.is_below_end(&high.start);
-            let fits_left = self.tallies[..places.start].last().is_none_or(|left| precedes(&left.range, &new.range));
-            let fits_right = self.tallies.get(places.end).is_none_or(|right| precedes(&new.range, &right.range));
+            let fits_left =
+                self.cached_counts[..places.start].last().is_none_or(|left| precedes(&left.range, &new.range));
+            let fits_right = self.cached_counts.get(places.end).is_none_or(|right| precedes(&new.range, &right.range));
             assert!(!new.range.is_empty(), "a cached count has a range that is not empty");
             assert!(fits_left && fits_right, "the cached counts stay sorted and disjoint");
         }
-        self.bytes += new.as_ref().map_or(0, |tally| tally.bytes());
-        self.bytes -= self.tallies.splice(places, new).map(|tally| tally.bytes()).sum::<usize>();
+        self.bytes += new.as_ref().map_or(0, |cached| cached.bytes());
+        self.bytes -= self.cached_counts.splice(places, new).map(|cached| cached.bytes()).sum::<usize>();
     }
 
     /// Adds a cached count in the place of those that it overlaps, and returns true. Does nothing and returns false if
     /// one of those has a later timestamp: a count at an old timestamp must not undo the work of a newer count.
-    fn insert(&mut self, new: Arc<Tally>) -> bool {
+    fn insert(&mut self, new: Arc<CachedCount>) -> bool {
         let places = self.overlapped(&new.range);
-        let is_newest = self.tallies[places.clone()].iter().all(|old| old.at <= new.at);
+        let is_newest = self.cached_counts[places.clone()].iter().all(|old| old.at <= new.at);
         if is_newest {
             self.replace(places, Some(new));
         }
@@ -109,15 +110,15 @@ impl TallyList {
     /// `floor` is the least timestamp at which the write may commit a lock, and `now` is the read timestamp of an
     /// earlier count.
     fn note(self: &mut Arc<Self>, row: &[u8], floor: Timestamp, now: Timestamp, bounds: GapBounds) -> bool {
-        let place = self.tallies.partition_point(|tally| !tally.range.is_below_end(row));
-        let Some(old) = self.tallies.get(place).filter(|tally| tally.range.contains(row)) else { return false };
+        let place = self.cached_counts.partition_point(|cached| !cached.range.is_below_end(row));
+        let Some(old) = self.cached_counts.get(place).filter(|cached| cached.range.contains(row)) else { return false };
         // A later count reads a changed row at `at` again, and must find what was counted. Commits lie above `at` (T9),
         // unless a client has used a timestamp that the TSO never gave. So a write whose floor is not above `at`
         // removes the cached count.
         if floor > old.at && old.has_changed(row) {
             return false;
         }
-        let mut new = Tally::clone(old);
+        let mut new = CachedCount::clone(old);
         // A cached count without changed rows is also right at each later timestamp. So move it forward: its own
         // timestamp may lie below the GC safe point by now, where the changed row could not be read.
         if new.changed.is_empty() && floor > now {
@@ -132,19 +133,19 @@ impl TallyList {
 
 impl State {
     /// Notes the rows of a write that begins. Returns true if a cached count has changed.
-    pub(super) fn change_tallies(
+    pub(super) fn change_cached_counts(
         &mut self,
         (rows, floor): (&[Bytes], Timestamp),
         bounds: GapBounds,
         store: SharedByGaps<'_>,
     ) -> bool {
-        let before = self.tallies.len();
+        let before = self.cached_counts.len();
         let mut has_changed = false;
         planted!("tally-outlives-write", rows = &rows[..0]);
         for row in rows {
-            has_changed |= self.tallies.note(row, floor, self.counted_at, bounds);
+            has_changed |= self.cached_counts.note(row, floor, self.counted_at, bounds);
         }
-        store.metrics.tallies[GapEvent::Lost].inc_by((before - self.tallies.len()) as u64);
+        store.metrics.tallies[GapEvent::Lost].inc_by((before - self.cached_counts.len()) as u64);
         has_changed
     }
 }
@@ -156,24 +157,24 @@ impl Gaps {
         let mut state = self.state.lock();
         state.range_deletes_begun += 1;
         if !range.is_empty() && !planted!("tally-outlives-range-delete") {
-            let places = state.tallies.overlapped(range);
+            let places = state.cached_counts.overlapped(range);
             store.metrics.tallies[GapEvent::Lost].inc_by(places.len() as u64);
-            Arc::make_mut(&mut state.tallies).replace(places, None);
+            Arc::make_mut(&mut state.cached_counts).replace(places, None);
         }
         RunningRangeDelete(Arc::clone(self))
     }
 
     /// Registers a count at the timestamp `at`, so that it learns of all writes from now on. Returns `None` if cached
     /// counts are turned off. The caller must have raised max_ts to `at`, and must take its snapshot after this call.
-    pub(crate) fn watch_tallies(self: &Arc<Self>, at: Timestamp) -> Option<TallyWatch> {
-        if self.bounds.tally_keys == 0 {
+    pub(crate) fn watch_cached_counts(self: &Arc<Self>, at: Timestamp) -> Option<CachedCountWatch> {
+        if self.bounds.cached_count_keys == 0 {
             return None;
         }
         let watch = self.watch();
         let mut state = self.state.lock();
         state.counted_at = state.counted_at.max(at);
-        let known = Arc::clone(&state.tallies);
-        Some(TallyWatch { watch, range_deletes: state.range_deletes_ended, known, has_caught_up: false })
+        let known = Arc::clone(&state.cached_counts);
+        Some(CachedCountWatch { watch, range_deletes: state.range_deletes_ended, known, has_caught_up: false })
     }
 }
 
@@ -187,45 +188,45 @@ impl Drop for RunningRangeDelete {
 }
 
 /// One count's view of the cached counts, valid for that count's snapshot.
-pub(crate) struct TallyWatch {
+pub(crate) struct CachedCountWatch {
     watch: Watch,
     /// How many range deletes had ended before the snapshot.
     range_deletes: u64,
     /// The cached counts that were known before the snapshot. A later one may depend on a GC pass that the snapshot
     /// lacks.
-    known: Arc<TallyList>,
+    known: Arc<CachedCountList>,
     /// Whether the writes up to the snapshot are noted in `known` as changed rows.
     has_caught_up: bool,
 }
 
-impl TallyWatch {
+impl CachedCountWatch {
     pub(crate) fn bounds(&self) -> GapBounds {
         self.watch.gaps.bounds
     }
 
     /// Returns the cached counts that are valid for the snapshot.
-    pub(crate) fn known(&mut self) -> Arc<TallyList> {
+    pub(crate) fn known(&mut self) -> Arc<CachedCountList> {
         if !std::mem::replace(&mut self.has_caught_up, true) {
             let known = std::mem::take(&mut self.known);
             self.known = self.catch_up(known, &self.watch.gaps.state.lock());
         }
         let known = Arc::clone(&self.known);
-        planted!("tally-after-snapshot", known = Arc::clone(&self.watch.gaps.state.lock().tallies));
+        planted!("tally-after-snapshot", known = Arc::clone(&self.watch.gaps.state.lock().cached_counts));
         known
     }
 
     /// Adds the counts that were found in the snapshot to the tenure's cache.
-    pub(crate) fn leave(&self, found: Vec<Arc<Tally>>, store: SharedByGaps<'_>) {
+    pub(crate) fn leave(&self, found: Vec<Arc<CachedCount>>, store: SharedByGaps<'_>) {
         if found.is_empty() {
             return;
         }
         let count = found.len();
-        let fits = |tally: &Arc<Tally>| {
-            tally.changed.len() <= self.bounds().max_changed_rows
-                && tally.range.start.len() + tally.range.end.len() <= MAX_BORDER_BYTES
+        let fits = |cached: &Arc<CachedCount>| {
+            cached.changed.len() <= self.bounds().max_changed_rows
+                && cached.range.start.len() + cached.range.end.len() <= MAX_BORDER_BYTES
         };
-        let mut list = TallyList::default();
-        found.into_iter().filter(fits).for_each(|tally| _ = list.insert(tally));
+        let mut list = CachedCountList::default();
+        found.into_iter().filter(fits).for_each(|cached| _ = list.insert(cached));
         let gaps = &self.watch.gaps;
         // The lock is held from the catch-up to the insert. So each write is either noted by the catch-up, or begins
         // later and finds the new cached counts.
@@ -233,8 +234,8 @@ impl TallyWatch {
         let list = Arc::new(list);
         let list = if planted!("tally-misses-running-write") { list } else { self.catch_up(list, &state) };
         store.metrics.tallies[GapEvent::Lost].inc_by((count - list.len()) as u64);
-        for tally in &list.tallies {
-            let is_kept = Arc::make_mut(&mut state.tallies).insert(Arc::clone(tally));
+        for cached in &list.cached_counts {
+            let is_kept = Arc::make_mut(&mut state.cached_counts).insert(Arc::clone(cached));
             store.metrics.tallies[GapEvent::Found].inc_by(is_kept.into());
         }
         gaps.take_room(state, store);
@@ -242,7 +243,7 @@ impl TallyWatch {
 
     /// Notes in `list` the rows of all writes that have run at any time since this count began. Returns an empty list
     /// if these rows are unknown: a range delete has run, or the journal of ended writes has overflowed.
-    fn catch_up(&self, mut list: Arc<TallyList>, state: &State) -> Arc<TallyList> {
+    fn catch_up(&self, mut list: Arc<CachedCountList>, state: &State) -> Arc<CachedCountList> {
         let has_range_delete =
             state.range_deletes_begun != self.range_deletes && !planted!("tally-misses-range-delete");
         if has_range_delete {
