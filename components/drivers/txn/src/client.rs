@@ -294,7 +294,7 @@ impl Client {
         loop {
             let txn = runs.begin().await?;
             let result = body(txn.clone()).await;
-            if result.is_ok() && runs.may_meet_crowd(&txn) {
+            if result.is_ok() && runs.may_meet_key_queue(&txn) {
                 Box::pin(runs.give_way(&txn)).await;
             }
             match txn.clone().conclude(result).await {

@@ -22,8 +22,8 @@ use types::range::HexKey;
 use types::{Instant, KeyRange, RegionDescriptor, RequestError, SafePoints, Timestamp};
 
 use crate::closed::Closed;
-use crate::crowd::{Crowds, Turn, Wait};
 use crate::error::Error;
+use crate::key_queues::{KeyQueues, Turn, Wait};
 use crate::lease_records::Records;
 use crate::oracle::{MissingMembers, Oracle, PAUSES, SharedOracle};
 
@@ -80,7 +80,7 @@ struct Work {
     /// Counts the running commits and clean-ups of locks: each of them holds a clone.
     unfinished: Arc<()>,
     /// The queues in which these transactions wait for hot keys (T37).
-    crowds: Crowds,
+    key_queues: KeyQueues,
 }
 
 /// The coordinator's last answer to whether this cluster is the primary or a standby (M10).
@@ -189,8 +189,8 @@ impl ClusterSession {
         &self.oracle
     }
 
-    pub fn crowds(&self) -> &Crowds {
-        &self.work.crowds
+    pub fn key_queues(&self) -> &KeyQueues {
+        &self.work.key_queues
     }
 
     /// See [`Turn::take`].
@@ -201,7 +201,7 @@ impl ClusterSession {
         deadline: Instant,
         is_awaited: &(dyn Fn() -> bool + Sync),
     ) -> Turn<'_> {
-        Turn::take(self.crowds(), &self.host, (wait, key), self.timeout, deadline, is_awaited).await
+        Turn::take(self.key_queues(), &self.host, (wait, key), self.timeout, deadline, is_awaited).await
     }
 
     pub fn timeout(&self) -> Duration {

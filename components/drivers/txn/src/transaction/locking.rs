@@ -14,8 +14,8 @@ use super::options::Isolation;
 use super::owner::{Owner, Tried};
 use super::state::Locks;
 use super::validate::validate;
-use crate::crowd::{Turn, Wait};
 use crate::error::Error;
+use crate::key_queues::{Turn, Wait};
 
 /// What a request does at a key that another transaction holds.
 #[derive(Clone, Copy, PartialEq)]

@@ -15,8 +15,8 @@ use types::KeyRange;
 use super::state::Phase::Failed;
 use super::{Transaction, TxnOptions};
 use crate::cluster::ClusterSession;
-use crate::crowd::{Turn, Wait};
 use crate::error::Error;
+use crate::key_queues::{Turn, Wait};
 use crate::range_lock::{Mode, RangeLock};
 use crate::ranges::joined;
 
@@ -81,9 +81,9 @@ impl<'a> Runs<'a> {
 
     /// Records that a run's closure has succeeded. Returns whether [`give_way`](Self::give_way) must be called before
     /// the commit.
-    pub(crate) fn may_meet_crowd(&mut self, txn: &Transaction) -> bool {
+    pub(crate) fn may_meet_key_queue(&mut self, txn: &Transaction) -> bool {
         self.is_blind = txn.start_ts().is_none();
-        self.may_queue() && (self.lost_at.is_some() || self.cluster.crowds().has_losers())
+        self.may_queue() && (self.lost_at.is_some() || self.cluster.key_queues().has_losers())
     }
 
     /// Yields to the transactions that are queued for a key which this run writes. Otherwise new transactions would
@@ -92,8 +92,8 @@ impl<'a> Runs<'a> {
     /// A run that has read nothing waits in the queue here, and commits afterwards. A run that has read would have a
     /// stale snapshot by then. So if it is the first run, it ends with a conflict, and queues before the next run.
     pub(crate) async fn give_way(&mut self, txn: &Transaction) {
-        let crowds = self.cluster.crowds();
-        let is_wanted = |key: &&Bytes| crowds.has_waiting_loser(key);
+        let key_queues = self.cluster.key_queues();
+        let is_wanted = |key: &&Bytes| key_queues.has_waiting_loser(key);
         let wanted = txn.0.with_open(|open| open.buffer.unlocked_keys().find(is_wanted).cloned());
         let Some(key) = self.lost_at.take().or(wanted.ok().flatten()) else { return };
         if self.is_blind {

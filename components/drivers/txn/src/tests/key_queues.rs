@@ -1,5 +1,5 @@
-//! Tests of key queues (`crowds`): many transactions of one process want the same key, and wait for it in the client
-//! (T37).
+//! Tests of key queues (`key_queues`): many transactions of one process want the same key, and wait for it in the
+//! client (T37).
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -51,7 +51,7 @@ fn adders_all_commit_with_few_requests_although_the_queue_outlasts_the_timeout()
         assert!(world.shared.now().0 > SECOND.as_nanos() as u64 / 2);
         assert!(requests(&world) <= most * CROWD, "{}", requests(&world));
         assert_eq!(sum(&mut world), CROWD);
-        assert!(client.cluster().crowds().is_empty());
+        assert!(client.cluster().key_queues().is_empty());
     }
 }
 
@@ -81,7 +81,7 @@ fn puts_and_optimistic_increments_all_commit_beside_tasks_that_never_rest() {
         world.run(join_all((0..CROWD).map(restless)));
         assert!(requests(&world) <= 3 * commits.get(), "{} for {}", requests(&world), commits.get());
         assert_eq!(sum(&mut world), if reads { commits.get() } else { 1 });
-        assert!(client.cluster().crowds().is_empty());
+        assert!(client.cluster().key_queues().is_empty());
     }
 }
 
@@ -153,7 +153,7 @@ fn commits_without_a_caller_leave_the_queue_at_the_timeout() {
     let adders = join_all((0..CROWD).map(|at| write(&client, add, at)));
     assert!(world.run(unless(client.host().sleep(MOMENT / 4), adders)).is_none());
     world.pass(2 * MOMENT);
-    assert!(client.cluster().crowds().is_empty());
+    assert!(client.cluster().key_queues().is_empty());
 }
 
 #[test]

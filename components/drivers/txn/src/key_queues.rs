@@ -1,5 +1,5 @@
-//! *Key queues* (`Crowds` in the code): the transactions of one client that want the same key wait here, in the client,
-//! and only a few of them send requests to the store at a time (T37).
+//! *Key queues* (`KeyQueues` in the code): the transactions of one client that want the same key wait here, in the
+//! client, and only a few of them send requests to the store at a time (T37).
 //!
 //! For example, 1,000 tasks increment one counter. Only one of them can have the key. Without a queue, the retries of
 //! the other 999 would wait at the row's latch ahead of the winner's commit, and delay it.
@@ -57,7 +57,7 @@ type Name = (Wait, Bytes);
 
 /// The queues of a client and its clones.
 #[derive(Default)]
-pub struct Crowds {
+pub struct KeyQueues {
     /// The queues, and the number that the last caller has got. Callers are numbered in the order of their arrival.
     queues: Mutex<(BTreeMap<Name, Queue>, u64)>,
     /// How many callers wait or hold a slot for [`Wait::NextRun`]. Each commit reads this number, so it is outside the
@@ -86,7 +86,7 @@ struct Waiter {
 
 /// A caller's slot, or its position among the waiters. Dropping this value gives up either.
 pub struct Turn<'a> {
-    crowds: &'a Crowds,
+    key_queues: &'a KeyQueues,
     host: &'a Host<Mvcc>,
     name: Name,
     number: u64,
@@ -97,7 +97,7 @@ pub struct Turn<'a> {
     pub has_waited: bool,
 }
 
-impl Crowds {
+impl KeyQueues {
     /// Returns whether any transaction of this client has queued for a retry after a conflict, and has not ended yet.
     pub fn has_losers(&self) -> bool {
         self.losers.load(Ordering::Relaxed) > 0
@@ -134,7 +134,7 @@ impl<'a> Turn<'a> {
     /// Waits for a slot, or until the deadline is near; the caller then goes on without a slot. Each success of another
     /// caller in this queue restarts `timeout`, as long as `is_awaited` says that someone still waits for the result.
     pub async fn take(
-        crowds: &'a Crowds,
+        key_queues: &'a KeyQueues,
         host: &'a Host<Mvcc>,
         name: Name,
         timeout: Duration,
@@ -144,18 +144,18 @@ impl<'a> Turn<'a> {
         let wait = name.0;
         let reserve = if wait == Wait::FurtherLock { DEADLOCK_RESERVE.min(timeout / 2) } else { Duration::ZERO };
         let number = {
-            let last = &mut crowds.queues.lock().1;
+            let last = &mut key_queues.queues.lock().1;
             *last += 1;
             *last
         };
-        crowds.losers.fetch_add(usize::from(wait == Wait::NextRun), Ordering::Relaxed);
+        key_queues.losers.fetch_add(usize::from(wait == Wait::NextRun), Ordering::Relaxed);
         let last_moment = host.now() + timeout.saturating_mul(MAX_TIMEOUTS);
-        let mut turn = Self { crowds, host, name, number, last_moment, left: Duration::ZERO, has_waited: false };
+        let mut turn = Self { key_queues, host, name, number, last_moment, left: Duration::ZERO, has_waited: false };
         let mut may_go = false;
         loop {
             let now = host.now();
             let (called, due) = {
-                let queues = &mut crowds.queues.lock().0;
+                let queues = &mut key_queues.queues.lock().0;
                 let queue = queues.entry(turn.name.clone()).or_default();
                 if is_awaited() {
                     deadline = deadline.max(last_moment.min(queue.moved_at + timeout));
@@ -191,7 +191,7 @@ impl<'a> Turn<'a> {
 
     /// Releases the slot of a caller that has succeeded, which restarts the timeouts of the waiters.
     pub fn succeed(self) {
-        if let Some(queue) = self.crowds.queues.lock().0.get_mut(&self.name) {
+        if let Some(queue) = self.key_queues.queues.lock().0.get_mut(&self.name) {
             queue.moved_at = self.host.now();
         }
     }
@@ -199,9 +199,9 @@ impl<'a> Turn<'a> {
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
-        let crowds = self.crowds;
-        crowds.losers.fetch_sub(usize::from(self.name.0 == Wait::NextRun), Ordering::Relaxed);
-        let queues = &mut crowds.queues.lock().0;
+        let key_queues = self.key_queues;
+        key_queues.losers.fetch_sub(usize::from(self.name.0 == Wait::NextRun), Ordering::Relaxed);
+        let queues = &mut key_queues.queues.lock().0;
         let Some(queue) = queues.get_mut(&self.name) else { return };
         queue.waiters.remove(&self.number);
         queue.turns.retain(|number| *number != self.number);
