@@ -20,7 +20,7 @@ use crate::renewals::{Name, name};
 pub const REAPER_SILENCE: Duration = Duration::from_secs(3);
 /// The slots of one prefix. With three, two reapers may die, and the third one still knows how long each lease has
 /// left.
-const SEATS: usize = 3;
+const SLOTS: usize = 3;
 /// The most prefixes whose slots are remembered. A reaper of a further prefix always gets a slot.
 const MAX_PREFIXES: usize = 1024;
 /// The most turns that are remembered. A reaper that asks for a further turn always gets it.
@@ -32,7 +32,7 @@ pub(crate) struct Reapers(Mutex<Notes>);
 #[derive(Default)]
 struct Notes {
     /// The holders of each prefix's slots, in the order of the slots. The key is the start of the prefix's TTL records.
-    seats: BTreeMap<Name, Vec<Holder>>,
+    slots: BTreeMap<Name, Vec<Holder>>,
     /// For each lease's TTL record: the reaper that has the turn, and the end of that turn.
     turns: BTreeMap<Name, (u64, Instant)>,
     next_sweep: Instant,
@@ -63,7 +63,7 @@ impl Notes {
     fn sweep(&mut self, now: Instant) {
         if now >= self.next_sweep {
             self.next_sweep = now + REAPER_SILENCE;
-            self.seats.retain(|_, holders| !holders.iter().all(|holder| holder.is_silent(now)));
+            self.slots.retain(|_, holders| !holders.iter().all(|holder| holder.is_silent(now)));
             self.turns.retain(|_, (_, end)| now < *end);
         }
     }
@@ -73,12 +73,12 @@ impl Reapers {
     /// Answers a request for a slot. The reaper at the leader's own store gets the first slot, because its revokes need
     /// the fewest messages. The other slots go to the reapers that have held one longest, because a new holder gives
     /// each lease its stored time again (X11).
-    pub(crate) fn seat(&self, request: &SeatRequest, now: Instant) -> SeatResponse {
+    pub(crate) fn assign_slot(&self, request: &SeatRequest, now: Instant) -> SeatResponse {
         let SeatRequest { reaper, is_at_leader, leases, counted_ms, .. } = *request;
         let mut notes = self.0.lock();
         notes.sweep(now);
         let prefix = name(&request.key);
-        let mut holders = notes.seats.remove(&prefix).unwrap_or_default();
+        let mut holders = notes.slots.remove(&prefix).unwrap_or_default();
         holders.retain(|holder| !holder.is_silent(now));
         // For a known holder, keep the seniority from its first request, and ignore the one that it reports now.
         // Otherwise the delays of messages would swap two holders of about the same age.
@@ -88,14 +88,14 @@ impl Reapers {
             holders.push(Holder { reaper, is_at_leader, leases, heard_at: now, counted_for });
         }
         holders.sort_by_key(|holder| Reverse((holder.is_at_leader, holder.seniority(now), holder.reaper)));
-        holders.truncate(SEATS);
+        holders.truncate(SLOTS);
         let response = SeatResponse {
             epoch: 0,
             seat: holders.iter().position(|holder| holder.reaper == reaper).map_or(0, |at| at as u32 + 1),
             leases: holders.iter().map(|holder| holder.leases).max().unwrap_or(0),
         };
-        if notes.seats.len() < MAX_PREFIXES {
-            notes.seats.insert(prefix, holders);
+        if notes.slots.len() < MAX_PREFIXES {
+            notes.slots.insert(prefix, holders);
         }
         response
     }
@@ -132,24 +132,25 @@ mod tests {
     }
 
     #[test]
-    fn the_leaders_reaper_and_the_oldest_holders_have_the_seats() {
+    fn the_leaders_reaper_and_the_oldest_holders_have_the_slots() {
         let reapers = Reapers::default();
-        let seat = |request, millis| reapers.seat(&request, at(millis)).seat;
+        let slot = |request, millis| reapers.assign_slot(&request, at(millis)).seat;
         // After a change of leader, reapers without a slot ask before the former holders do.
-        assert_eq!([1, 2, 3, 4].map(|reaper| seat(request(reaper, 0), reaper)), [1, 2, 3, 0]);
-        assert_eq!([seat(request(5, 7000), 10), seat(request(6, 9000), 10), seat(request(7, 8000), 10)], [1, 1, 2]);
-        assert_eq!(seat(request(1, 1000), 1000), 0);
-        assert_eq!(seat(SeatRequest { is_at_leader: true, ..request(8, 0) }, 1000), 1);
-        assert_eq!([seat(request(5, 8000), 1010), seat(request(7, 99_000), 1010)], [0, 3]);
-        assert_eq!(seat(SeatRequest { key: "other/r/".into(), ..request(5, 0) }, 1010), 1);
+        assert_eq!([1, 2, 3, 4].map(|reaper| slot(request(reaper, 0), reaper)), [1, 2, 3, 0]);
+        assert_eq!([slot(request(5, 7000), 10), slot(request(6, 9000), 10), slot(request(7, 8000), 10)], [1, 1, 2]);
+        assert_eq!(slot(request(1, 1000), 1000), 0);
+        assert_eq!(slot(SeatRequest { is_at_leader: true, ..request(8, 0) }, 1000), 1);
+        assert_eq!([slot(request(5, 8000), 1010), slot(request(7, 99_000), 1010)], [0, 3]);
+        assert_eq!(slot(SeatRequest { key: "other/r/".into(), ..request(5, 0) }, 1010), 1);
         // Reaper 6 has stopped asking, and loses its slot after three seconds.
-        assert_eq!([seat(request(5, 0), 3009), seat(request(5, 0), 3010)], [0, 3]);
+        assert_eq!([slot(request(5, 0), 3009), slot(request(5, 0), 3010)], [0, 3]);
     }
 
     #[test]
     fn the_answer_has_the_largest_count_of_a_holder() {
         let reapers = Reapers::default();
-        let told = |reaper, leases| reapers.seat(&SeatRequest { leases, ..request(reaper, 0) }, at(reaper)).leases;
+        let told =
+            |reaper, leases| reapers.assign_slot(&SeatRequest { leases, ..request(reaper, 0) }, at(reaper)).leases;
         assert_eq!([told(1, 7), told(2, 9), told(3, 0), told(4, 99), told(2, 5)], [7, 9, 9, 9, 7]);
     }
 
@@ -169,12 +170,12 @@ mod tests {
             reapers.take_turn(&number.to_be_bytes(), 1, at(0));
         }
         for number in 0..=MAX_PREFIXES {
-            reapers.seat(&SeatRequest { key: number.to_string().into(), ..request(1, 0) }, at(0));
+            reapers.assign_slot(&SeatRequest { key: number.to_string().into(), ..request(1, 0) }, at(0));
         }
         assert_eq!(reapers.take_turn(&MAX_TURNS.to_be_bytes(), 2, at(0)), Duration::ZERO);
-        assert_eq!([1, 2].map(|reaper| reapers.seat(&request(reaper, 0), at(reaper)).seat), [1, 1]);
+        assert_eq!([1, 2].map(|reaper| reapers.assign_slot(&request(reaper, 0), at(reaper)).seat), [1, 1]);
         reapers.take_turn(b"a", 1, at(3000));
         let notes = reapers.0.lock();
-        assert_eq!((notes.turns.len(), notes.seats.len()), (1, 0));
+        assert_eq!((notes.turns.len(), notes.slots.len()), (1, 0));
     }
 }

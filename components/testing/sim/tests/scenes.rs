@@ -307,15 +307,15 @@ scenes! {
     the_coordinator_is_away_for_a_credit: 1;
     a_credit_races_the_reaper: 1;
     a_lease_is_revoked_under_a_credit: 1;
-    // The turn or the seat of a dead reaper stays (X20, X21).
+    // The turn or the slot of a dead reaper stays (X20, X21).
     a_reaper_dies_in_its_turn: 1;
-    // A new tenure takes the seats from those that have the counts (X20).
+    // A new tenure takes the reaper slots from those that have the counts (X20).
     a_leader_dies_with_its_reaper: 1;
     leaders_without_a_seat_take_over: 1;
-    // A new holder of a seat ends a lease early (X11).
+    // A new holder of a reaper slot ends a lease early (X11).
     all_holders_lose_their_counts: 1;
     regions_sleep_under_reapers: 1;
-    // A process without a seat does not know the number of leases (X20).
+    // A process without a reaper slot does not know the number of leases (X20).
     the_leases_reach_their_limit: 1;
     a_disk_refuses_a_command: 1;
     a_command_follows_a_read_in_the_future: 1;

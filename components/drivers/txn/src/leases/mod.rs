@@ -14,7 +14,7 @@
 //!
 //! 1. The stored keys, and how a transaction attaches a key: `lease_records` and `transaction::leased` of this crate.
 //! 2. The operations on a lease: `registry`, `tickets`, `revoke`, `sweep`, `lease`.
-//! 3. Expiry: `counts`, `seat`, `pace`, `reaper`.
+//! 3. Expiry: `counts`, `reaper_slot`, `pace`, `reaper`.
 //! 4. Keep-alives, locks and elections: `keeper`, `queue`, `lock`, `election`.
 
 mod counts;
@@ -26,9 +26,9 @@ mod pace;
 mod procedure;
 mod queue;
 mod reaper;
+mod reaper_slot;
 mod registry;
 mod revoke;
-mod seat;
 mod sweep;
 mod tickets;
 

@@ -5,7 +5,7 @@
 //! record's region leader about keep-alives that are not written. If there are none, it revokes the lease. For a long
 //! lease it also writes *checkpoints* of the remaining time, so that a restart does not give the whole TTL again.
 //!
-//! Two rules save duplicate work. Only the three reapers with a *reaper slot* (`seat`) watch and count (X20). And the
+//! Two rules save duplicate work. Only the three reapers with a *reaper slot* (`slot`) watch and count (X20). And the
 //! region leader gives only one reaper at a time the *turn* to revoke a lease (X21). Safety depends on neither rule: a
 //! revoke is a transaction that checks the TTL record again.
 
@@ -27,8 +27,8 @@ use types::{Instant, RequestError, planted};
 
 use super::counts::{Counts, Due};
 use super::pace::Pace;
+use super::reaper_slot::{ASKING_PERIOD, Counter, ReaperSlot};
 use super::registry::{Leases, foreign, options};
-use super::seat::{ASKING_PERIOD, Counter, Seat};
 use crate::error::Error;
 use crate::lease_records::{Countdown, LeaseId, id_in};
 use crate::transaction::Transaction;
@@ -70,16 +70,16 @@ impl Leases {
         let trouble = Arc::default();
         let host = self.client.host();
         let counts = Counts::new(host.now());
-        let seat = Arc::new(Seat::new(self));
+        let slot = Arc::new(ReaperSlot::new(self));
         let sweep = {
             let (leases, metrics, logger) = (self.clone(), metrics.clone(), logger.clone());
-            let seat = Arc::clone(&seat);
-            async move { leases.sweep(|| seat.is_first(), &metrics, &logger).await }
+            let slot = Arc::clone(&slot);
+            async move { leases.sweep(|| slot.is_first(), &metrics, &logger).await }
         };
         let report = Report { metrics, logger: logger.clone(), trouble: Arc::clone(&trouble) };
         let task = Task {
             leases: self.clone(),
-            seat,
+            slot,
             counts,
             report,
             limit: self.records.limit.load(Ordering::Relaxed),
@@ -195,7 +195,7 @@ enum Reaped {
 
 struct Task {
     leases: Leases,
-    seat: Arc<Seat>,
+    slot: Arc<ReaperSlot>,
     counts: Counts,
     report: Report,
     /// The most leases that may exist: clients refuse to grant more. They learn the number of leases late, so the
@@ -218,15 +218,15 @@ struct Task {
 
 impl Task {
     async fn run(mut self) {
-        let seat = Arc::clone(&self.seat);
+        let slot = Arc::clone(&self.slot);
         loop {
-            seat.ask().await;
-            if seat.is_held()
-                && let Some(Err(error)) = unless(seat.keep(), self.follow()).await
+            slot.ask().await;
+            if slot.is_held()
+                && let Some(Err(error)) = unless(slot.keep(), self.follow()).await
             {
                 self.watch_error = Some(error.to_string());
             }
-            if !seat.is_held() {
+            if !slot.is_held() {
                 self.forget();
             }
             self.publish();
@@ -247,7 +247,7 @@ impl Task {
     async fn follow(&mut self) -> Result<(), WatchError> {
         let leases = self.leases.clone();
         let host = leases.client.host();
-        let reaper = self.seat.counter();
+        let reaper = self.slot.counter();
         let range = leases.records.all_countdowns();
         let mut watch = leases.client.watch(leases.cluster, range, Start::Snapshot, WatchOptions::default()).await?;
         self.forget();
@@ -259,13 +259,13 @@ impl Task {
         loop {
             self.publish();
             let jobs = questions.len() + waiting.len() + writes.len();
-            let is_held = self.seat.is_held() && self.seat.counter() == reaper;
+            let is_held = self.slot.is_held() && self.slot.counter() == reaper;
             // Let the running jobs end first. A dropped revoke would leave locks, which hold back the resolved ts in
             // the watches of the other reapers.
             if !is_held && jobs == 0 {
                 return Ok(());
             }
-            let delay = if self.seat.is_first() { Duration::ZERO } else { DEPUTY_DELAY };
+            let delay = if self.slot.is_first() { Duration::ZERO } else { DEPUTY_DELAY };
             if jobs == 0 && self.counts.next_in(host.now(), delay) != Some(Duration::ZERO) {
                 pace = Pace::default();
             }
@@ -371,17 +371,17 @@ impl Task {
         }
     }
 
-    /// Publishes the number of leases, the metrics and the health report, and tells `seat` whether the watch is stuck.
+    /// Publishes the number of leases, the metrics and the health report, and tells `slot` whether the watch is stuck.
     fn publish(&self) {
         let now = self.leases.client.host().now();
         let silence = now.since(self.counts.heard_at());
         let first = self.counts.first();
         let overdue = first.and_then(|id| self.counts.overdue(id, now)).unwrap_or_default();
-        let leases = if self.counts.is_complete() { self.counts.len() } else { self.seat.leases() };
+        let leases = if self.counts.is_complete() { self.counts.len() } else { self.slot.leases() };
         self.leases.records.counted.store(leases, Ordering::Relaxed);
-        self.seat.set_stuck(silence > MAX_LAG);
+        self.slot.set_stuck(silence > MAX_LAG);
         self.report.metrics.leases.set(leases as i64);
-        self.report.metrics.seat.set(self.seat.number().into());
+        self.report.metrics.seat.set(self.slot.number().into());
         self.report.metrics.lag.set(overdue.max(silence.saturating_sub(TICK)).as_secs() as i64);
         self.report.trouble(if silence > MAX_LAG {
             let cause = self.watch_error.as_deref().unwrap_or("the region of the records does not answer");

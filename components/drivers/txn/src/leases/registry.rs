@@ -17,7 +17,7 @@ use types::range::ReadableKey;
 use types::{ClusterId, KeyRange, Timestamp, planted, successor};
 
 use super::procedure::{Footprint, RENEW, RENEW_ON_CREDIT, decode, encode};
-use super::seat::Counter;
+use super::reaper_slot::Counter;
 use crate::claims::{Attachment, claims};
 use crate::client::Client;
 use crate::error::Error;

@@ -1,5 +1,5 @@
 //! Tests of how several *reapers*, the tasks that revoke expired leases, share their work. Only the three with a
-//! *reaper slot* (`seat`) track expiry (X20), and only one at a time has the *turn* to revoke a lease (X21).
+//! *reaper slot* (`slot`) track expiry (X20), and only one at a time has the *turn* to revoke a lease (X21).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -33,7 +33,7 @@ fn stores(world: &mut World, count: usize) -> Vec<Store> {
     (0..count).map(start).collect()
 }
 
-fn seats(stores: &[Store]) -> Vec<i64> {
+fn slots(stores: &[Store]) -> Vec<i64> {
     stores.iter().map(|store| store.metrics.seat.get()).collect()
 }
 
@@ -56,7 +56,7 @@ fn further_stores_add_no_work_to_a_grant_or_an_expiry() {
         assert!(stores.iter().all(|store| store.leases.records().counted.load(Ordering::Relaxed) == 300));
         world.pass(3 * SECOND);
         assert_eq!((world.data().as_str(), revokes(&stores)[0]), ("", 300));
-        assert_eq!(seats(&stores), [&[1, 2, 3][..], &vec![0; count - 3]].concat());
+        assert_eq!(slots(&stores), [&[1, 2, 3][..], &vec![0; count - 3]].concat());
         assert_eq!(world.count(|request| matches!(request, Request::Renewal(_))), 300);
         world.count(|request| !matches!(request, Request::Seat(_)))
     };
@@ -101,7 +101,7 @@ fn a_new_holder_counts_from_the_beginning() {
     world.pass(4 * SECOND);
     stores.drain(..3);
     world.pass(4 * SECOND + MOMENT);
-    assert_eq!(seats(&stores), [1]);
+    assert_eq!(slots(&stores), [1]);
     world.pass(7 * SECOND);
     assert_eq!(data(&mut world), "a=1");
     world.pass(3 * SECOND);
@@ -109,20 +109,20 @@ fn a_new_holder_counts_from_the_beginning() {
 }
 
 #[test]
-fn under_a_leader_without_seats_all_count() {
+fn under_a_leader_without_slots_all_count() {
     let (mut world, leases) = world();
     world.rule(|request| if matches!(request, Request::Seat(_)) { Fate::Unknown } else { Fate::Serve });
     let stores = stores(&mut world, 5);
     world.run(leases.grant(SECOND)).unwrap();
     world.pass(SECOND + MOMENT);
-    assert!(seats(&stores).iter().all(|seat| *seat > 0) && world.data().is_empty());
+    assert!(slots(&stores).iter().all(|slot| *slot > 0) && world.data().is_empty());
     world.rule(|_| Fate::Serve);
     world.pass(3 * SECOND);
-    assert_eq!(seats(&stores), [1, 2, 3, 0, 0]);
+    assert_eq!(slots(&stores), [1, 2, 3, 0, 0]);
 }
 
 #[test]
-fn a_holder_with_a_stuck_watch_lets_another_reaper_try_and_gets_its_seat_back() {
+fn a_holder_with_a_stuck_watch_lets_another_reaper_try_and_gets_its_slot_back() {
     let (mut world, _) = world();
     let stores = stores(&mut world, 4);
     let end = world.shared.now() + 17 * SECOND;
@@ -133,7 +133,7 @@ fn a_holder_with_a_stuck_watch_lets_another_reaper_try_and_gets_its_seat_back() 
         },
     );
     world.pass(16 * SECOND);
-    assert!(seats(&stores).iter().all(|seat| *seat > 0));
+    assert!(slots(&stores).iter().all(|slot| *slot > 0));
     world.pass(6 * SECOND);
-    assert_eq!(seats(&stores), [1, 2, 3, 0]);
+    assert_eq!(slots(&stores), [1, 2, 3, 0]);
 }

@@ -313,7 +313,7 @@ fn evaluate(context: Context<'_>, request: &Request, progress: &mut CommandProgr
         Request::Retire(request) => group::retire(context, request, progress)?.map(Answer::Retire),
         Request::Seal(request) => group::seal(context, request, progress)?.map(Answer::Seal),
         Request::Renewal(request) => Step::Answer(Answer::Renewal(group::last_renewal(context, request))),
-        Request::Seat(request) => Step::Answer(Answer::Seat(group::seat(context, request))),
+        Request::Seat(request) => Step::Answer(Answer::Seat(group::assign_slot(context, request))),
         Request::Command(_) => return Err(errors::abort("a command runs only in a group").into()),
         Request::News(_) | Request::Poll(_) => {
             return Err(errors::abort("this request is for a store: name no region").into());

@@ -632,7 +632,7 @@ bugs! {
         "A new tenure refuses the holders of the last one, so each count begins anew.",
         &[("scene", "must not end so late")];
     grants_without_a_count: "unseated-grants-unbounded", "X20", Calm in the_leases_reach_their_limit,
-        "A process without a seat does not learn the number of leases, and grants beyond the limit.",
+        "A process without a reaper slot does not learn the number of leases, and grants beyond the limit.",
         &[("scene", "must refuse a grant")];
     a_turn_that_never_ends: "turn-never-ends", "X21", Calm in a_reaper_dies_in_its_turn,
         "A dead reaper keeps its turn, so nobody revokes the lease.",

@@ -1,4 +1,4 @@
-//! Scenes of seats and turns: a lease ends soon after the death of a reaper, and never early (X20, X21).
+//! Scenes of reaper slots and turns: a lease ends soon after the death of a reaper, and never early (X20, X21).
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -22,23 +22,23 @@ const TAKEOVER: Duration = Duration::from_secs(5);
 
 impl StagedCluster<'_> {
     /// Opens five stores with reapers. The first one leads the records, and each has a replica of them.
-    fn open_with_seats(&mut self) -> Played {
+    fn open_with_slots(&mut self) -> Played {
         self.simulation.clients.add_key_leases(&self.simulation.world);
         self.open_on(&Vec::from_iter(0..STORES))?;
         self.pass(3 * SECOND)?;
         self.holders().map(drop)
     }
 
-    /// The running nodes in the first, the second and the third seat.
+    /// The running nodes in the first, the second and the third slot.
     fn holders(&self) -> Played<[usize; 3]> {
         let world = &self.simulation.world;
-        let seat = |node| with_state(world, |state| Some(state.reapers.get(&store(node))?.seat.get())).flatten();
+        let slot = |node| with_state(world, |state| Some(state.reapers.get(&store(node))?.seat.get())).flatten();
         let running = (0..STORES).filter(|node| world.nodes[*node].running().is_some());
-        let mut seats = Vec::from_iter(running.filter_map(|node| Some((seat(node).filter(|seat| *seat > 0)?, node))));
-        seats.sort_unstable();
-        match seats[..] {
+        let mut slots = Vec::from_iter(running.filter_map(|node| Some((slot(node).filter(|slot| *slot > 0)?, node))));
+        slots.sort_unstable();
+        match slots[..] {
             [(1, first), (2, second), (3, third)] => Ok([first, second, third]),
-            _ => Err(format!("scene: three reapers must have the three seats, and here is {seats:?}")),
+            _ => Err(format!("scene: three reapers must have the three seats, and here is {slots:?}")),
         }
     }
 
@@ -67,10 +67,10 @@ impl StagedCluster<'_> {
     }
 }
 
-/// The leader's store has no reaper. The reaper in the first seat dies in the middle of a revoke.
+/// The leader's store has no reaper. The reaper in the first slot dies in the middle of a revoke.
 pub(super) fn a_reaper_dies_in_its_turn(stage: &mut StagedCluster<'_>) -> Played {
     with_state(&stage.simulation.world, |state| state.without_reaper = Some(store(0)));
-    stage.open_with_seats()?;
+    stage.open_with_slots()?;
     let [first, ..] = stage.holders()?;
     let (lease, end) = stage.grant_lease()?;
     stage.pass(TTL - 2 * MOMENT)?;
@@ -82,9 +82,9 @@ pub(super) fn a_reaper_dies_in_its_turn(stage: &mut StagedCluster<'_>) -> Played
     stage.holders().map(drop)
 }
 
-/// The leader dies with the first seat. The two other holders keep their seats in the next tenure, and their counts.
+/// The leader dies with the first slot. The two other holders keep their slots in the next tenure, and their counts.
 pub(super) fn a_leader_dies_with_its_reaper(stage: &mut StagedCluster<'_>) -> Played {
-    stage.open_with_seats()?;
+    stage.open_with_slots()?;
     let holders = stage.holders()?;
     require(holders[0] == 0, "the leader's reaper must have the first seat", holders)?;
     let (lease, end) = stage.grant_lease()?;
@@ -94,9 +94,9 @@ pub(super) fn a_leader_dies_with_its_reaper(stage: &mut StagedCluster<'_>) -> Pl
     stage.holders().map(drop)
 }
 
-/// The records get leaders whose reapers have had no seat. These take the first seat, and the oldest holder stays.
+/// The records get leaders whose reapers have had no slot. These take the first slot, and the oldest holder stays.
 pub(super) fn leaders_without_a_seat_take_over(stage: &mut StagedCluster<'_>) -> Played {
-    stage.open_with_seats()?;
+    stage.open_with_slots()?;
     let (lease, end) = stage.grant_lease()?;
     for _ in 0..4 {
         let holders = stage.holders()?;
@@ -111,7 +111,7 @@ pub(super) fn leaders_without_a_seat_take_over(stage: &mut StagedCluster<'_>) ->
 
 /// All holders start anew within a second, so nobody has a count. The checker requires that the lease lives its time.
 pub(super) fn all_holders_lose_their_counts(stage: &mut StagedCluster<'_>) -> Played {
-    stage.open_with_seats()?;
+    stage.open_with_slots()?;
     let (lease, _) = stage.grant_lease()?;
     stage.pass(TTL / 4)?;
     for node in stage.holders()? {
@@ -122,7 +122,7 @@ pub(super) fn all_holders_lose_their_counts(stage: &mut StagedCluster<'_>) -> Pl
     stage.require_end_by(lease, takeover + TTL)
 }
 
-/// Five processes reap, and the limit is two leases. Those without a seat refuse a third lease too.
+/// Five processes reap, and the limit is two leases. Those without a slot refuse a third lease too.
 pub(super) fn the_leases_reach_their_limit(stage: &mut StagedCluster<'_>) -> Played {
     stage.open()?;
     let processes = [(); 5].map(|()| {
@@ -143,9 +143,9 @@ pub(super) fn the_leases_reach_their_limit(stage: &mut StagedCluster<'_>) -> Pla
     Ok(())
 }
 
-/// The questions for seats wake no region.
+/// The requests for slots wake no region.
 pub(super) fn regions_sleep_under_reapers(stage: &mut StagedCluster<'_>) -> Played {
-    stage.open_with_seats()?;
+    stage.open_with_slots()?;
     sleep::check_silence(stage.simulation)?;
     stage.holders().map(drop)
 }

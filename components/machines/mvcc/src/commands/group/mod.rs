@@ -33,7 +33,7 @@ use proto::txn::{CommandRequest, CommandResponse, GroupRequest, GroupResponse};
 use types::{Growth, Instant, KeyRange, RequestError, Timestamp, planted, successor};
 
 use self::pass::{Latched, Left, Pass, needs_room};
-pub(super) use self::queue::{enqueue, last_renewal, seat};
+pub(super) use self::queue::{assign_slot, enqueue, last_renewal};
 pub(super) use self::retire::retire;
 pub(super) use self::seal::seal;
 use super::access::{NOTHING, encode_ranges};

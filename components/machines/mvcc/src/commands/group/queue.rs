@@ -62,10 +62,10 @@ fn epoch_of_reapers(context: Context<'_>) -> u64 {
 }
 
 /// Tells a reaper whether it has one of the three slots for tracking the expiry of leases (X20). A standby gives none.
-pub(in crate::commands) fn seat(context: Context<'_>, request: &SeatRequest) -> SeatResponse {
+pub(in crate::commands) fn assign_slot(context: Context<'_>, request: &SeatRequest) -> SeatResponse {
     match epoch_of_reapers(context) {
         u64::MAX => SeatResponse::default(),
-        epoch => SeatResponse { epoch, ..context.memory.reapers.seat(request, context.turn.now()) },
+        epoch => SeatResponse { epoch, ..context.memory.reapers.assign_slot(request, context.turn.now()) },
     }
 }
 

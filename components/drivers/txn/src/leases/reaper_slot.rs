@@ -35,7 +35,7 @@ pub struct Counter {
 }
 
 /// What one reaper knows of its slot.
-pub struct Seat {
+pub struct ReaperSlot {
     leases: Leases,
     /// The reaper's random id, by which the leaders know it. The id is never zero, and is new at each start.
     reaper: u64,
@@ -56,7 +56,7 @@ struct State {
     epoch: u64,
 }
 
-impl Seat {
+impl ReaperSlot {
     pub fn new(leases: &Leases) -> Self {
         let reaper = leases.client.host().executor().seed() | 1 << 63;
         Self { leases: leases.clone(), reaper, state: Mutex::default() }
@@ -115,12 +115,12 @@ impl Seat {
         // Background requests do not count as traffic, so quiet regions still merge (T6).
         let cluster = client.cluster().in_background().with_timeout(TIMEOUT);
         let answer = if is_stuck { None } else { cluster.call(&key, request).await.ok() };
-        let SeatResponse { seat, leases, epoch } = answer.unwrap_or(unanswered);
+        let SeatResponse { seat: slot, leases, epoch } = answer.unwrap_or(unanswered);
         planted!("unseated-grants-unbounded", leases = 0);
         let mut state = self.state.lock();
-        state.number = seat;
+        state.number = slot;
         state.epoch = state.epoch.max(epoch);
-        state.held_since = (seat > 0).then(|| held_since.unwrap_or(host.now()));
+        state.held_since = (slot > 0).then(|| held_since.unwrap_or(host.now()));
         state.leases = leases as usize;
     }
 
