@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn wishes_are_said_as_the_placement_driver_understands_them() {
+    async fn operators_are_said_as_the_placement_driver_understands_them() {
         let cluster = AdminClient::new(Vec::new(), Duration::ZERO);
         let new = NewOperator::Split { region: 4, keys: vec!["m".to_owned(), r"\xff".to_owned()], policy: None };
         let (region, body) = request(&cluster, &new, Output::default()).await.unwrap();

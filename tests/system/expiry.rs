@@ -101,10 +101,10 @@ fn a_cluster_with_data_turns_ttl_on_and_serves_clients_and_copies() {
         let region = cluster.routes().await[0].descriptor.id.0;
         let placement = Placement::of(&cluster).await;
         until("health names the new store", async || {
-            // The store hears of TTL only from a region that wants it. A second wish is refused.
-            let wished =
-                placement.wish(&json!({ "name": "add-learner", "region_id": region, "store_id": store })).await;
-            health_says(&cluster, "gets no replica").map_err(|said| format!("{said}; the wish: {wished:?}"))
+            // The store hears of TTL only from a region that wants it. A second operator is refused.
+            let added =
+                placement.add_operator(&json!({ "name": "add-learner", "region_id": region, "store_id": store })).await;
+            health_says(&cluster, "gets no replica").map_err(|said| format!("{said}; the operator: {added:?}"))
         })
         .await;
         cluster.assert_no_panic();

@@ -53,14 +53,14 @@ pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
 }
 
 /// Does with the counts what the caller has asked for.
-fn settle(wish: Figures, counts: &[(&str, u64)]) -> Result<(), String> {
-    if wish == Figures::Ignore {
+fn settle(mode: Figures, counts: &[(&str, u64)]) -> Result<(), String> {
+    if mode == Figures::Ignore {
         return Ok(());
     }
     let build = std::env::var("RAFTYARD_BENCH_BUILD").map_err(|_| "only the counts of `.ci/run` have figures")?;
     let build = format!("{}, {build}", std::env::consts::ARCH);
     let mut committed = Committed::parse(&std::fs::read_to_string(FILE).map_err(|error| format!("{FILE}: {error}"))?);
-    if wish == Figures::Record {
+    if mode == Figures::Record {
         let reason = std::env::var("RAFTYARD_BENCH_REASON").unwrap_or_default();
         committed = committed.renewed(&build, counts, &reason.split_whitespace().collect::<Vec<_>>().join(" "));
     }
@@ -69,7 +69,7 @@ fn settle(wish: Figures, counts: &[(&str, u64)]) -> Result<(), String> {
     if !faults.is_empty() {
         return Err(format!("{} counts do not fit benches/instructions.txt: see above", faults.len()));
     }
-    if wish == Figures::Record {
+    if mode == Figures::Record {
         std::fs::write(FILE, committed.text()).map_err(|error| format!("{FILE}: {error}"))?;
     }
     Ok(())

@@ -82,7 +82,7 @@ impl Mover {
         check_cover(&routes)?;
         self.count(&routes);
         let operator = self.operator(&routes);
-        let answer = self.placement.wish(&operator).await;
+        let answer = self.placement.add_operator(&operator).await;
         let Seen { splits, merges, moves } = self.seen;
         if splits.min(merges).min(moves) > 0 { Ok(()) } else { Err(format!("{:?}; {operator}: {answer:?}", self.seen)) }
     }

@@ -89,7 +89,7 @@ impl Placement {
     }
 
     /// Asks for an operator, and does not wait for its end.
-    pub async fn wish(&self, operator: &Value) -> Result<(), String> {
+    pub async fn add_operator(&self, operator: &Value) -> Result<(), String> {
         self.ask("POST", "/operators", operator).await.map(drop)
     }
 
@@ -215,8 +215,8 @@ impl Placement {
             let (region, held) = (route.descriptor.id, BTreeSet::from_iter(stores(&route)));
             // While scheduling is halted, no checker finishes the move of a learner.
             let learner = route.descriptor.peers.iter().find(|peer| peer.role == PeerRole::Learner);
-            let wishes = (held.difference(wanted).next(), wanted.difference(&held).next());
-            match learner.map_or(wishes, |learner| (Some(&learner.store_id), None)) {
+            let next_move = (held.difference(wanted).next(), wanted.difference(&held).next());
+            match learner.map_or(next_move, |learner| (Some(&learner.store_id), None)) {
                 (None, None) if self.operators().await? == 0 => return Ok(()),
                 (None, None) => false,
                 (Some(from), Some(to)) => self.has_moved(region, *from, *to).await?,

@@ -113,7 +113,7 @@ fn a_kind_is_decided_once_and_survives_any_crash() {
         let store = open(&disk);
         let handle = store.handle();
         assert_eq!(
-            [ClusterKind::Open, kind, other].map(|wish| handle.decide_kind(wish).unwrap()),
+            [ClusterKind::Open, kind, other].map(|wanted| handle.decide_kind(wanted).unwrap()),
             [ClusterKind::Open, kind, kind]
         );
         disk.crash_at(CrashPoint::OLDEST);

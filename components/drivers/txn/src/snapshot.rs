@@ -287,8 +287,8 @@ impl Snapshot {
         keys: Vec<Bytes>,
         need_start_ts: bool,
     ) -> Result<BTreeMap<Bytes, (Bytes, Timestamp)>, Error> {
-        let wishes = BatchGetRequest { need_start_ts, ..Default::default() };
-        self.read_batches(keys, wishes, |pair| Ok((pair.value, Timestamp(pair.start_ts)))).await
+        let template = BatchGetRequest { need_start_ts, ..Default::default() };
+        self.read_batches(keys, template, |pair| Ok((pair.value, Timestamp(pair.start_ts)))).await
     }
 
     /// Reads keys with batch gets, and converts each found pair with `make`. The `BatchGetRequest` is a template for
@@ -296,7 +296,7 @@ impl Snapshot {
     fn read_batches<T: Send + 'static>(
         &self,
         mut keys: Vec<Bytes>,
-        wishes: BatchGetRequest,
+        template: BatchGetRequest,
         make: fn(KvPair) -> Result<T, Error>,
     ) -> BoxFuture<'_, Result<BTreeMap<Bytes, T>, Error>> {
         Box::pin(async move {
@@ -311,7 +311,7 @@ impl Snapshot {
                     context: self.context(&resolver),
                     keys,
                     version,
-                    ..wishes.clone()
+                    ..template.clone()
                 };
                 let asked = page.at_most(keys.len());
                 let result = self.cluster.call_all::<BatchGetRequest>(&keys[..asked], &request).await;

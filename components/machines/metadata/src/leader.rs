@@ -209,8 +209,8 @@ impl Leader {
                 let last = self.ids.take(u64::from(count));
                 Some(reply.answer(last.map(|last| IdBatch { last, count })))
             }
-            Request::Change(Change::DecideKind { wish, reply })
-                if wish == ClusterKind::Open || self.meta.cluster.kind != ClusterKind::Open =>
+            Request::Change(Change::DecideKind { wanted, reply })
+                if wanted == ClusterKind::Open || self.meta.cluster.kind != ClusterKind::Open =>
             {
                 Some(reply.answer(Ok(self.meta.cluster.kind)))
             }

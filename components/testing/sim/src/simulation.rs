@@ -125,7 +125,7 @@ impl Simulation {
             Happening::Recover => disaster.recover(world)?,
             Happening::Deliver(number) => disaster.deliver(world, number)?,
             Happening::WakeClient(client) => {
-                clients.ask(world, |workload, now, wishes| workload.on_wake(now, client, wishes));
+                clients.ask(world, |workload, now, outputs| workload.on_wake(now, client, outputs));
             }
             Happening::WakeClients => {}
         }

@@ -60,7 +60,7 @@ struct State {
 #[derive(Default)]
 struct Place {
     /// The stream's watched range. One span must cover all of it, because the watchers of a stream share one position.
-    wish: Option<KeyRange>,
+    watched_range: Option<KeyRange>,
     /// The span that the stream has last read.
     span: Option<SpanId>,
     /// Whether a reader has opened or ended since the stream last woke. The stream must then choose its span again
@@ -195,14 +195,14 @@ impl Hub {
         let state = &mut *self.state.lock();
         state.bell = Some(bell);
         let mut open = Vec::<KeyRange>::new();
-        for wish in state.streams.values().filter_map(|place| place.wish.as_ref()) {
-            let is_served = state.spans.serve(wish, now);
+        for watched_range in state.streams.values().filter_map(|place| place.watched_range.as_ref()) {
+            let is_served = state.spans.serve(watched_range, now);
             if !is_served || shrinks {
-                open.push(wish.clone());
+                open.push(watched_range.clone());
             }
         }
         let mut staying = state.spans.used(now, self.context.config.spans.period);
-        staying.retain(|keys| !shrinks || !open.iter().any(|wish| keys.encloses(wish)));
+        staying.retain(|keys| !shrinks || !open.iter().any(|watched_range| keys.encloses(watched_range)));
         (staying, open)
     }
 
@@ -316,13 +316,13 @@ impl Subscription {
     }
 
     /// Sets the stream's watched range, and wakes the keeper if no current span covers it.
-    pub fn wish(&self, keys: Option<KeyRange>) {
+    pub fn set_watched_range(&self, keys: Option<KeyRange>) {
         let state = &mut *self.hub.state.lock();
         let is_served = keys.as_ref().is_none_or(|keys| state.spans.serve(keys, self.hub.context.host().now()));
         if !is_served {
             state.bell = None;
         }
-        state.streams.entry(self.id).and_modify(|place| place.wish = keys);
+        state.streams.entry(self.id).and_modify(|place| place.watched_range = keys);
     }
 
     /// Returns what follows `position` for these keys, or `None` if the stream must wait.

@@ -39,8 +39,8 @@ pub async fn keep(hub: Arc<Hub>) {
             shrunk = now;
         }
         let (bell, rung) = oneshot::channel();
-        let (mut ranges, wishes) = hub.survey(shrinks, bell);
-        ranges.extend(widen(&hub.context, wishes).await);
+        let (mut ranges, watched_ranges) = hub.survey(shrinks, bell);
+        ranges.extend(widen(&hub.context, watched_ranges).await);
         let Some(new) = hub.replace(cut(ranges, most)) else { return };
         let is_changed = !new.is_empty();
         for NewSpan { id, keys, ended } in new {
@@ -59,15 +59,17 @@ pub async fn keep(hub: Arc<Hub>) {
 
 /// Widens each watched range to the borders of its regions. A later watch of nearby keys, such as that of a lock's next
 /// waiter, then finds a span that is already being read.
-async fn widen(context: &Context, mut wishes: Vec<KeyRange>) -> Vec<KeyRange> {
+async fn widen(context: &Context, mut watched_ranges: Vec<KeyRange>) -> Vec<KeyRange> {
     let deadline = context.host().now() + WIDEN_TIMEOUT;
-    wishes.sort_by(|one, other| one.start.cmp(&other.start));
+    watched_ranges.sort_by(|one, other| one.start.cmp(&other.start));
     let mut widened = Vec::<KeyRange>::new();
-    for wish in wishes {
-        if !widened.last().is_some_and(|last| last.encloses(&wish)) {
-            let regions =
-                context.host().before(deadline, context.client().regions_of(records::stored_range(&wish))).await;
-            widened.push(regions.and_then(Result::ok).map_or(wish, |stored| records::clients_part(&stored)));
+    for watched_range in watched_ranges {
+        if !widened.last().is_some_and(|last| last.encloses(&watched_range)) {
+            let regions = context
+                .host()
+                .before(deadline, context.client().regions_of(records::stored_range(&watched_range)))
+                .await;
+            widened.push(regions.and_then(Result::ok).map_or(watched_range, |stored| records::clients_part(&stored)));
         }
     }
     widened

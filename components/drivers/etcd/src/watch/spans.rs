@@ -97,8 +97,8 @@ impl Spans {
     }
 
     /// Marks the current span that covers a watched range as used. Returns false if there is no such span.
-    pub fn serve(&mut self, wish: &KeyRange, now: Instant) -> bool {
-        let span = self.all.values_mut().find(|span| span.is_current() && span.keys.encloses(wish));
+    pub fn serve(&mut self, watched_range: &KeyRange, now: Instant) -> bool {
+        let span = self.all.values_mut().find(|span| span.is_current() && span.keys.encloses(watched_range));
         let Some(span) = span else { return false };
         span.used = now;
         true

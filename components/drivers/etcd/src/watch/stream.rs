@@ -76,7 +76,7 @@ pub struct WatchStream {
     requests: Fuse<BoxStream<'static, WatchRequest>>,
     /// The stream's watched range. It encloses the keys of all watchers, and of the request in `waiting` or
     /// `preparing`.
-    wish: Option<KeyRange>,
+    watched_range: Option<KeyRange>,
     /// A create request without a start revision waits here until a reader of its keys is open. The timestamp that it
     /// takes afterwards lies inside the ring, so the watcher needs no fetch.
     waiting: Option<WatchCreateRequest>,
@@ -110,7 +110,7 @@ impl WatchStream {
             hub,
             subscription: None,
             requests: requests.fuse(),
-            wish: None,
+            watched_range: None,
             waiting: None,
             preparing: None,
             next_id: 0,
@@ -217,7 +217,8 @@ impl WatchStream {
             return Ok(true);
         }
         if self.waiting.is_some() {
-            let is_read = self.wish.as_ref().is_some_and(|wish| self.hub.reach(wish).is_some());
+            let is_read =
+                self.watched_range.as_ref().is_some_and(|watched_range| self.hub.reach(watched_range).is_some());
             if is_read && let Some(request) = self.waiting.take() {
                 self.prepare(Prepared::Create(request));
             }
@@ -271,8 +272,8 @@ impl WatchStream {
         if self.watchers.all.is_empty() {
             self.narrow();
         }
-        self.wish = Some(hull(self.wish.as_ref(), &keys_of(&request)));
-        self.subscription.get_or_insert_with(|| self.hub.subscribe()).wish(self.wish.clone());
+        self.watched_range = Some(hull(self.watched_range.as_ref(), &keys_of(&request)));
+        self.subscription.get_or_insert_with(|| self.hub.subscribe()).set_watched_range(self.watched_range.clone());
         let newest = revision::of(self.hub.context.client().newest_timestamp());
         let start = request.start_revision;
         // A watch without a start revision needs a new timestamp. From this gateway's newest revision, it would show
@@ -290,8 +291,8 @@ impl WatchStream {
     /// keys would be dropped too.
     fn narrow(&mut self) {
         assert!(self.waiting.is_none() && self.preparing.is_none(), "E18: a pending watch keeps its keys");
-        self.wish = self.watchers.narrow();
-        self.subscription.iter().for_each(|subscription| subscription.wish(self.wish.clone()));
+        self.watched_range = self.watchers.narrow();
+        self.subscription.iter().for_each(|subscription| subscription.set_watched_range(self.watched_range.clone()));
     }
 
     fn create(&mut self, request: WatchCreateRequest, present: i64) {
@@ -435,7 +436,7 @@ impl WatchStream {
     fn want_progress(&mut self, revision: i64) {
         self.progress.truncate(MAX_PROGRESS_REQUESTS - 1);
         self.progress.push_back(revision);
-        self.wish.iter().for_each(|keys| self.hub.want(keys, revision));
+        self.watched_range.iter().for_each(|keys| self.hub.want(keys, revision));
     }
 
     /// Answers the progress requests whose revision the stream has reached. A client resumes all its watches from the
@@ -466,7 +467,8 @@ impl WatchStream {
         }
         self.tick = None;
         self.ticks += 1;
-        if self.requires_leader && self.wish.as_ref().is_some_and(|keys| self.hub.silence(keys) >= MAX_SILENCE) {
+        if self.requires_leader && self.watched_range.as_ref().is_some_and(|keys| self.hub.silence(keys) >= MAX_SILENCE)
+        {
             return Err(Error::NoLeader);
         }
         if self.watchers.has_lost_keys && self.waiting.is_none() && self.preparing.is_none() {

@@ -53,7 +53,7 @@ pub(super) enum Event {
     Operator(RegionId, StepAnswer),
     /// The store wants ids for a split.
     IdsWanted(IdRequest),
-    /// A client's request, with its wish, waits for the kind of the cluster.
+    /// A client's request, with the kind that it wants, waits for the kind of the cluster.
     KindWanted(ClusterKind, Responder<Option<ClusterKind>>),
     /// The kind is on disk; `None` if the write has failed.
     KindWritten(Option<ClusterKind>),

@@ -148,7 +148,7 @@ impl Agent {
             Event::EnginesRead(figures) => self.store_reports.engines_read(figures),
             Event::Remembered => self.store_reports.remembered(),
             Event::Operator(region, progress) => self.operators.go_on(now, env, region, progress, out),
-            Event::KindWanted(wish, responder) => self.kind.wanted(wish, responder),
+            Event::KindWanted(wanted, responder) => self.kind.wanted(wanted, responder),
             Event::KindWritten(kind) => self.kind.end(now, env, kind),
             Event::IdsWanted(request) => self.id_calls.ask(env, request, out),
         }

@@ -80,10 +80,10 @@ pub(super) async fn run(cluster: ClusterSession, journal: JournalTasks, groups: 
                 let deadline = host.now() + ORACLE_PATIENCE;
                 host.spawn(async move { responder.respond(oracle.fitting(count, above, deadline).await.ok()) });
             }
-            LayerTask::Resolve(wish, responder) => {
-                let is_first = enqueue(&resolving, &wish, responder);
+            LayerTask::Resolve(request, responder) => {
+                let is_first = enqueue(&resolving, &request, responder);
                 if is_first {
-                    host.spawn(resolve(cluster.clone(), wish, Arc::clone(&resolving)));
+                    host.spawn(resolve(cluster.clone(), request, Arc::clone(&resolving)));
                 }
             }
             LayerTask::Close { region, wanted, responder } => {
@@ -129,10 +129,10 @@ async fn serve(journal: JournalTasks, call: StoreCall, _slot: Slots) {
 /// Adds a request to those that wait for a transaction's outcome. Returns true if it is the first one, so that the
 /// caller must start the resolve. A transaction has only one outcome, so requests share a resolve even if one wants a
 /// rollback and another only the decision.
-fn enqueue(resolving: &Resolving, wish: &Resolve, responder: Responder<Option<Outcome>>) -> bool {
+fn enqueue(resolving: &Resolving, request: &Resolve, responder: Responder<Option<Outcome>>) -> bool {
     let mut resolving = resolving.lock();
     let has_room = resolving.len() < MAX_RUNNING;
-    match resolving.entry((wish.start_ts, wish.primary.clone())) {
+    match resolving.entry((request.start_ts, request.primary.clone())) {
         Entry::Vacant(entry) if has_room => {
             entry.insert(vec![responder]);
             return true;
@@ -143,13 +143,13 @@ fn enqueue(resolving: &Resolving, wish: &Resolve, responder: Responder<Option<Ou
     false
 }
 
-async fn resolve(cluster: ClusterSession, wish: Resolve, resolving: Resolving) {
-    let resolver = TxnResolver { cluster: &cluster, primary: &wish.primary, start_ts: wish.start_ts };
-    let outcome = match wish.goal {
+async fn resolve(cluster: ClusterSession, request: Resolve, resolving: Resolving) {
+    let resolver = TxnResolver { cluster: &cluster, primary: &request.primary, start_ts: request.start_ts };
+    let outcome = match request.goal {
         Goal::RollBack => resolver.roll_back().await.ok(),
         Goal::Decide => resolver.decide().await.ok(),
     };
-    let responders = resolving.lock().remove(&(wish.start_ts, wish.primary.clone()));
+    let responders = resolving.lock().remove(&(request.start_ts, request.primary.clone()));
     responders.into_iter().flatten().for_each(|responder| responder.respond(outcome));
 }
 

@@ -504,7 +504,7 @@ fn marks_come_each_second_and_on_demand() {
 }
 
 #[test]
-fn a_wish_for_the_largest_timestamp_hurries_no_round() {
+fn a_request_for_the_largest_timestamp_hurries_no_round() {
     let mut world = World::new(&[]);
     let mut watch = world.watch(Start::Now, options());
     watch.handle().want(Timestamp::MAX);
@@ -523,12 +523,12 @@ fn news_without_a_change_keeps_no_mark_back() {
     let commit = world.run(locking.commit()).unwrap();
     let host = world.client.host().clone();
     let handle = watch.handle();
-    let wish = async {
+    let reaching = async {
         host.sleep(SECOND / 10).await;
         host.before(host.now() + SECOND / 10, handle.reached(commit)).await
     };
     let reading = async { while watch.next().await.is_some() {} };
-    assert!(world.run(layer::unless(reading, wish)).flatten().flatten() >= Some(commit));
+    assert!(world.run(layer::unless(reading, reaching)).flatten().flatten() >= Some(commit));
 }
 
 #[test]

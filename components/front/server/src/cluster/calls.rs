@@ -31,7 +31,7 @@ pub(crate) async fn call(pd: &PdClient, call: Call) -> Outcome {
             Layout::Waiting { joined, expected } => Answer::TooFewStores { joined, needed: expected },
         }),
         Call::ConfirmBootstrap(store, instance) => pd.confirm_bootstrap(store, instance).await.map(done),
-        Call::DecideKind(wish) => pd.decide_kind(wish).await.map(Answer::Kind),
+        Call::DecideKind(wanted) => pd.decide_kind(wanted).await.map(Answer::Kind),
         Call::StoreHeartbeat { stats, recovery } => {
             let answer = match recovery {
                 Some(report) => pd.answer_recovery(&stats, report).await,

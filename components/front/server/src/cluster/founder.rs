@@ -63,8 +63,8 @@ struct Wish {
     api: Option<Api>,
 }
 
-async fn init(State(founder): State<Founder>, wish: Result<Json<Wish>, JsonRejection>) -> Answer {
-    let Json(Wish { replicas, api }) = wish?;
+async fn init(State(founder): State<Founder>, request: Result<Json<Wish>, JsonRejection>) -> Answer {
+    let Json(Wish { replicas, api }) = request?;
     let replicas = replicas.unwrap_or(founder.replicas);
     if !(1..=MAX_REPLICAS).contains(&replicas) {
         return Err(refuse(StatusCode::BAD_REQUEST, format!("replicas is {replicas}, must be 1 to {MAX_REPLICAS}")));

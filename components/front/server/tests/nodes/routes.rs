@@ -74,11 +74,11 @@ fn every_key_has_a_route_while_regions_split() {
             let (region, is_done) = lies_at_a_border(letter);
             if !is_done {
                 let key = format!("{:02X}", letter.as_bytes()[0]);
-                let wish = format!(
+                let operator = format!(
                     r#"{{"name": "split-region", "region_id": {region}, "policy": "usekey", "keys": ["{key}"]}}"#
                 );
                 // One that is under way already is refused.
-                http_post(&cluster.coordinator_address, "/pd/api/v1/operators", &wish);
+                http_post(&cluster.coordinator_address, "/pd/api/v1/operators", &operator);
             }
             is_done || lookers.iter().any(|looker| looker.is_finished())
         });

@@ -155,9 +155,9 @@ async fn operators_are_asked_for_shown_cancelled_and_remembered() {
     let port = Port::laid_out().await;
     let (_client, _stream, regions) = reported(&port).await;
     let id = regions[0].id;
-    let wish = json!({ "name": "transfer-leader", "region_id": id, "to_store_id": 2 }).to_string();
-    assert_eq!(call(&port, "POST", "/operators", &wish).await, (200, json!("The operator is created.")));
-    let (status, why) = call(&port, "POST", "/operators", &wish).await;
+    let operator = json!({ "name": "transfer-leader", "region_id": id, "to_store_id": 2 }).to_string();
+    assert_eq!(call(&port, "POST", "/operators", &operator).await, (200, json!("The operator is created.")));
+    let (status, why) = call(&port, "POST", "/operators", &operator).await;
     assert!(status == 409 && why.as_str().unwrap().contains("under way"), "{why}");
     let text = get(&port, "/operators").await;
     assert!(text[0].as_str().unwrap().contains("admin-transfer-leader"), "{text}");
@@ -176,11 +176,11 @@ async fn operators_are_asked_for_shown_cancelled_and_remembered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn wishes_that_make_no_sense_are_refused_with_the_way_out() {
+async fn operators_that_make_no_sense_are_refused_with_the_way_out() {
     let port = Port::laid_out().await;
     let (mut client, _stream, regions) = reported(&port).await;
     let id = regions[0].id;
-    for (wish, expected) in [
+    for (operator, expected) in [
         (json!({ "name": "dance", "region_id": id }), 400),
         (json!({ "name": "add-peer", "region_id": id }), 400),
         (json!({ "name": "add-peer", "region_id": id, "store_id": 99 }), 404),
@@ -196,13 +196,13 @@ async fn wishes_that_make_no_sense_are_refused_with_the_way_out() {
         (json!({ "region_id": 1 }), 422),
         (json!([]), 422),
     ] {
-        let (status, why) = call(&port, "POST", "/operators", &wish.to_string()).await;
-        assert_eq!(status, expected, "{wish}: {why}");
+        let (status, why) = call(&port, "POST", "/operators", &operator.to_string()).await;
+        assert_eq!(status, expected, "{operator}: {why}");
         assert!(why.as_str().is_some_and(|why| !why.is_empty()));
     }
     assert_eq!(call(&port, "POST", "/operators", "{").await.0, 400);
-    let wish = json!({ "name": "split-region", "region_id": id, "policy": "approximate" });
-    assert_eq!(call(&port, "POST", "/operators", &wish.to_string()).await.0, 200);
+    let operator = json!({ "name": "split-region", "region_id": id, "policy": "approximate" });
+    assert_eq!(call(&port, "POST", "/operators", &operator.to_string()).await.0, 200);
     let many = json!({ "name": "scatter-regions", "region_ids": [regions[1].id, 9999], "group": "g" });
     let (status, done) = call(&port, "POST", "/operators", &many.to_string()).await;
     assert_eq!((status, &done["failed-regions"]), (200, &json!([9999])));

@@ -12,8 +12,8 @@ use super::http::{call, get};
 /// The encoded forms of the keys `80` and `90`.
 const BORDERS: [&str; 2] = ["8000000000000000F8", "9000000000000000F8"];
 
-async fn decide(port: &Port, wish: &str) -> Result<String, Code> {
-    let request = DecideKindRequest { cluster_id: CLUSTER, wish: wish.to_owned() };
+async fn decide(port: &Port, wanted: &str) -> Result<String, Code> {
+    let request = DecideKindRequest { cluster_id: CLUSTER, wish: wanted.to_owned() };
     let answer = soon(port.births().await.decide_kind(request)).await;
     answer.map(|answer| answer.into_inner().kind).map_err(|status| status.code())
 }
@@ -23,16 +23,16 @@ async fn kind(port: &Port) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_first_wish_holds() {
+async fn the_first_wanted_kind_holds() {
     let port = Port::of_kind(ClusterKind::Open).await;
-    for (wish, answer) in [
+    for (wanted, answer) in [
         ("", Err(Code::InvalidArgument)),
         ("queue", Err(Code::FailedPrecondition)),
         ("open", Ok("open")),
         ("txn", Ok("txn")),
         ("raw", Ok("txn")),
     ] {
-        assert_eq!(decide(&port, wish).await, answer.map(str::to_owned), "{wish}");
+        assert_eq!(decide(&port, wanted).await, answer.map(str::to_owned), "{wanted}");
     }
     assert_eq!(kind(&port.restart().await).await, "txn");
 }

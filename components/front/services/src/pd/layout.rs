@@ -63,9 +63,9 @@ impl LayoutService {
     async fn decide(&self, request: DecideKindRequest) -> Result<DecideKindResponse, Status> {
         self.check_cluster(request.cluster_id).await?;
         // The kind can never be changed. So an empty field is an error here, and does not default to raw.
-        let wish = ClusterKind::from_name(&request.wish);
-        let wish = wish.ok_or_else(|| Status::invalid_argument("the wish must be raw, txn or open"))?;
-        let kind = self.0.ask(|reply| Change::DecideKind { wish, reply }).await.map_err(|error| status(&error))?;
+        let wanted = ClusterKind::from_name(&request.wish);
+        let wanted = wanted.ok_or_else(|| Status::invalid_argument("the wish must be raw, txn or open"))?;
+        let kind = self.0.ask(|reply| Change::DecideKind { wanted, reply }).await.map_err(|error| status(&error))?;
         Ok(DecideKindResponse { kind: kind.to_string() })
     }
 

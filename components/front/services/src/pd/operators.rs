@@ -187,7 +187,7 @@ async fn submit(bridge: &Bridge, region: RegionId, admin_request: AdminRequest) 
     if let AdminRequest::Split { policy: SplitPolicy::Keys(keys) } = &admin_request
         && keys.iter().any(|key| is_plain(key))
     {
-        bridge.ask(|reply| Change::DecideKind { wish: ClusterKind::Raw, reply }).await?;
+        bridge.ask(|reply| Change::DecideKind { wanted: ClusterKind::Raw, reply }).await?;
     }
     let admin_request = Box::new(admin_request);
     bridge.ask(|reply| Request::Admin { region, admin_request, reply }).await.map(drop)

@@ -176,18 +176,18 @@ impl PdClient {
         (!answer.kind.is_empty()).then(|| cluster_kind(CALL, &answer.kind)).transpose()
     }
 
-    /// Gives an open cluster a kind, and returns the kind of the cluster (T21). The wish for an open cluster only asks.
+    /// Gives an open cluster a kind, and returns the kind of the cluster (T21). With the open kind, the call only asks.
     ///
     /// # Errors
     /// "Unimplemented" from pd-server and from a coordinator of an earlier release.
-    pub async fn decide_kind(&self, wish: ClusterKind) -> Result<ClusterKind, PdError> {
+    pub async fn decide_kind(&self, wanted: ClusterKind) -> Result<ClusterKind, PdError> {
         const CALL: &str = "DecideKind";
         let cluster_id = self.caller.cluster_id();
         let answer = self
             .caller
             .call(CALL, |channel, _| async move {
                 CoordinatorClient::new(channel)
-                    .decide_kind(DecideKindRequest { cluster_id, wish: wish.to_string() })
+                    .decide_kind(DecideKindRequest { cluster_id, wish: wanted.to_string() })
                     .await
             })
             .await?;

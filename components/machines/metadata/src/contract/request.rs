@@ -165,7 +165,7 @@ pub enum Change {
     /// Gives an open cluster its kind (T21). Any other cluster keeps its own kind.
     DecideKind {
         /// The wanted kind: raw or transactional. `Open` only reads the present kind.
-        wish: ClusterKind,
+        wanted: ClusterKind,
         /// Receives the cluster's kind after the request.
         reply: Reply<ClusterKind>,
     },

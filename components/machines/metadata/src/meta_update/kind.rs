@@ -8,13 +8,13 @@ use crate::contract::error::CoordinatorError;
 use crate::records::record::Record;
 
 impl MetaUpdate<'_> {
-    /// Returns the kind that the cluster would have after a request for the kind `wish`.
-    pub(super) fn kind_after(&self, wish: ClusterKind) -> Result<ClusterKind, CoordinatorError> {
-        match (self.meta.cluster.kind, wish) {
-            (kind @ ClusterKind::Open, ClusterKind::Layer(_)) if wish != ClusterKind::TXN => {
-                Err(CoordinatorError::WrongKind { kind, reason: format!("it can become raw or txn, but not {wish}") })
+    /// Returns the kind that the cluster would have after a request for the kind `wanted`.
+    pub(super) fn kind_after(&self, wanted: ClusterKind) -> Result<ClusterKind, CoordinatorError> {
+        match (self.meta.cluster.kind, wanted) {
+            (kind @ ClusterKind::Open, ClusterKind::Layer(_)) if wanted != ClusterKind::TXN => {
+                Err(CoordinatorError::WrongKind { kind, reason: format!("it can become raw or txn, but not {wanted}") })
             }
-            (ClusterKind::Open, wish) => Ok(wish),
+            (ClusterKind::Open, wanted) => Ok(wanted),
             (kind, _) => Ok(kind),
         }
     }
@@ -29,17 +29,17 @@ impl MetaUpdate<'_> {
         kind
     }
 
-    /// Returns the kind that the cluster would have after a store of the kind `wish` has joined. Refuses a store that
+    /// Returns the kind that the cluster would have after a store of the kind `wanted` has joined. Refuses a store that
     /// does not fit.
-    pub(super) fn kind_with(&self, store: StoreId, wish: ClusterKind) -> Result<ClusterKind, CoordinatorError> {
-        let kind = self.kind_after(wish)?;
-        if kind.fits(wish) {
+    pub(super) fn kind_with(&self, store: StoreId, wanted: ClusterKind) -> Result<ClusterKind, CoordinatorError> {
+        let kind = self.kind_after(wanted)?;
+        if kind.fits(wanted) {
             return Ok(kind);
         }
         // A release without transactions reports no kind, which counts as raw.
-        let or_upgrade = if wish == ClusterKind::Raw { "; upgrade it first if its release has no --api" } else { "" };
+        let or_upgrade = if wanted == ClusterKind::Raw { "; upgrade it first if its release has no --api" } else { "" };
         let reason = format!(
-            "store {store} asks for kind {wish}, and a cluster keeps its kind for life: start the store without --api \
+            "store {store} asks for kind {wanted}, and a cluster keeps its kind for life: start the store without --api \
              (storage.api){or_upgrade}"
         );
         Err(CoordinatorError::WrongKind { kind, reason })

@@ -95,7 +95,7 @@ impl MetaUpdate<'_> {
         match change {
             Change::AllocateIds { count, reply } => reply.hold(self.allocate_ids(count)),
             Change::PutStore { store, kind, reply } => reply.hold(self.put_store(at.now, *store, kind)),
-            Change::DecideKind { wish, reply } => reply.hold(self.kind_after(wish).map(|kind| self.set_kind(kind))),
+            Change::DecideKind { wanted, reply } => reply.hold(self.kind_after(wanted).map(|kind| self.set_kind(kind))),
             Change::RemoveStore { store, reply } => reply.hold(self.remove_store(at.now, store)),
             Change::LoseStore { store, reply } => reply.hold(self.lose_store(at.now, store)),
             Change::BanStore { store, reply } => {
@@ -197,7 +197,7 @@ impl MetaUpdate<'_> {
         &mut self,
         now: Instant,
         description: StoreDescription,
-        wish: ClusterKind,
+        wanted: ClusterKind,
     ) -> Result<ClusterKind, CoordinatorError> {
         let id = description.id;
         let invalid = |reason| CoordinatorError::InvalidStore { store: id, reason };
@@ -212,7 +212,7 @@ impl MetaUpdate<'_> {
             self.check_version(id, &version)?;
         }
         self.check_level(&description)?;
-        let kind = self.kind_with(id, wish)?;
+        let kind = self.kind_with(id, wanted)?;
         let replaced = if is_server { self.holder_of_address(now, &description)? } else { None };
         let mut record = StoreRecord { instance, ..known.map(|known| (*known).clone()).unwrap_or_default() };
         let mut labels = std::mem::take(&mut record.description.labels);
@@ -360,8 +360,8 @@ impl MetaUpdate<'_> {
     /// are not encoded keys. So such a border makes an undecided (open) cluster raw (T21).
     fn set_rules(&mut self, rules: Vec<Rule>) -> Result<(), CoordinatorError> {
         let borders = || rules.iter().flat_map(|rule| [&rule.range.start, &rule.range.end]);
-        let wish = if borders().any(|border| is_plain(border)) { ClusterKind::Raw } else { ClusterKind::Open };
-        let kind = self.kind_after(wish)?;
+        let wanted = if borders().any(|border| is_plain(border)) { ClusterKind::Raw } else { ClusterKind::Open };
+        let kind = self.kind_after(wanted)?;
         check_borders(kind, borders())?;
         let bytes = |rule: &Rule| Record::Rule(rule.clone()).bytes();
         let replaced = rules.iter().filter_map(|rule| self.meta.scheduling.rules.get(&rule.id));

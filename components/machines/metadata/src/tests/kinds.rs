@@ -12,8 +12,8 @@ const OPEN: ClusterKind = ClusterKind::Open;
 const RAW: ClusterKind = ClusterKind::Raw;
 const TXN: ClusterKind = ClusterKind::TXN;
 
-fn decide(bench: &mut Bench, wish: ClusterKind) -> Result<ClusterKind, CoordinatorError> {
-    bench.ask(|reply| Change::DecideKind { wish, reply })
+fn decide(bench: &mut Bench, wanted: ClusterKind) -> Result<ClusterKind, CoordinatorError> {
+    bench.ask(|reply| Change::DecideKind { wanted, reply })
 }
 
 fn register(bench: &mut Bench, store: u64, kind: ClusterKind) -> Result<ClusterKind, CoordinatorError> {
@@ -36,14 +36,14 @@ fn is_wrong_kind<T>(outcome: &Result<T, CoordinatorError>) -> bool {
 }
 
 #[test]
-fn the_first_wish_decides_by_one_write() {
+fn the_first_wanted_kind_decides_by_one_write() {
     for (first, second) in [(RAW, TXN), (TXN, RAW)] {
         let mut bench = Bench::of_kind(OPEN);
         let before = bench.writes;
         let outcomes = Outcomes::default();
         assert_eq!(decide(&mut bench, OPEN), Ok(OPEN));
-        for wish in [first, second] {
-            bench.request(Change::DecideKind { wish, reply: reply(&outcomes) });
+        for wanted in [first, second] {
+            bench.request(Change::DecideKind { wanted, reply: reply(&outcomes) });
         }
         assert!(outcomes.lock().unwrap().is_empty(), "not before it is durable");
         bench.settle();
@@ -60,7 +60,7 @@ fn a_decision_with_an_unknown_outcome_holds_or_never_was() {
     for (end, kind) in [(End::AppliedUnknown, TXN), (End::LostUnknown, RAW), (End::Refused, RAW)] {
         let mut bench = Bench::of_kind(OPEN);
         let outcomes = Outcomes::default();
-        bench.request(Change::DecideKind { wish: TXN, reply: reply(&outcomes) });
+        bench.request(Change::DecideKind { wanted: TXN, reply: reply(&outcomes) });
         bench.finish(end);
         assert!(outcomes.lock().unwrap()[0].is_err());
         bench.settle();

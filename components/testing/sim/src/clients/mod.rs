@@ -34,7 +34,7 @@ pub(crate) struct Clients {
     pub(crate) workload: Option<Workload>,
     /// What was said of the workload at the end.
     pub(crate) judged: Option<workload::Report>,
-    wishes: Wishes,
+    outputs: ClientOutputs,
     pub(crate) probe_replies: Vec<(CallId, Reply)>,
     /// Only in a cluster that does not begin raw.
     pub(crate) transactional: Option<TxnClients>,
@@ -50,17 +50,17 @@ impl Clients {
     }
 
     /// Lets the clients do something, sends what they want sent, and wakes them when they want it.
-    pub(crate) fn ask(&mut self, world: &mut World, work: impl FnOnce(&mut Workload, Instant, &mut Wishes)) {
+    pub(crate) fn ask(&mut self, world: &mut World, work: impl FnOnce(&mut Workload, Instant, &mut ClientOutputs)) {
         let Some(workload) = &mut self.workload else { return };
-        let mut wishes = std::mem::take(&mut self.wishes);
-        work(workload, world.now, &mut wishes);
-        for (id, call) in wishes.calls.drain(..) {
+        let mut outputs = std::mem::take(&mut self.outputs);
+        work(workload, world.now, &mut outputs);
+        for (id, call) in outputs.calls.drain(..) {
             send_call(world, id, call);
         }
-        for (client, at) in wishes.wakes.drain(..) {
+        for (client, at) in outputs.wakes.drain(..) {
             world.schedule.plan(at.max(world.now), Happening::WakeClient(client));
         }
-        self.wishes = wishes;
+        self.outputs = outputs;
     }
 
     /// Hands a reply to its probe or its client.
@@ -68,7 +68,7 @@ impl Clients {
         if id.0 >= FIRST_PROBE {
             self.probe_replies.push((id, reply));
         } else {
-            self.ask(world, |workload, now, wishes| workload.on_reply(now, id, reply, wishes));
+            self.ask(world, |workload, now, outputs| workload.on_reply(now, id, reply, outputs));
         }
     }
 
@@ -88,12 +88,12 @@ impl Clients {
 
 /// What clients want done; done when they have had their say.
 #[derive(Default)]
-pub(crate) struct Wishes {
+pub(crate) struct ClientOutputs {
     calls: Vec<(CallId, Call)>,
     wakes: Vec<(ClientId, Instant)>,
 }
 
-impl Wires for Wishes {
+impl Wires for ClientOutputs {
     fn call(&mut self, id: CallId, call: Call) {
         self.calls.push((id, call));
     }

@@ -32,7 +32,7 @@ fn dispatch(coordinator: &Coordinator, call: Call, done: Done) {
             let store = Box::new(convert::store_description(*store));
             Change::PutStore { store, kind, reply: reply(done, Answer::Kind) }.into()
         }
-        Call::DecideKind(wish) => Change::DecideKind { wish, reply: reply(done, Answer::Kind) }.into(),
+        Call::DecideKind(wanted) => Change::DecideKind { wanted, reply: reply(done, Answer::Kind) }.into(),
         Call::GetLayout(store, instance) => Change::GetLayout { store, instance, reply: reply(done, layout) }.into(),
         Call::ConfirmBootstrap(store, instance) => {
             Change::ConfirmBootstrap { store, instance, reply: reply(done, |()| Answer::Done) }.into()

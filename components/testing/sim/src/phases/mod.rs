@@ -45,7 +45,7 @@ pub(crate) fn run_all(simulation: &mut Simulation, settings: &Settings) -> Resul
         Some(_) => static_mode::found_static(&mut simulation.world),
         None => founding::found(simulation)?,
     }
-    simulation.clients.ask(&mut simulation.world, |workload, now, wishes| workload.start(now, wishes));
+    simulation.clients.ask(&mut simulation.world, |workload, now, outputs| workload.start(now, outputs));
     simulation.clients.start_transactions(&simulation.world);
     if settings.topic == Some(Topic::SlowDisk) {
         faults::plan_slow_disk(&mut simulation.world);
@@ -129,7 +129,7 @@ pub(crate) fn start_again(simulation: &mut Simulation) -> Result<(), Wrong> {
 fn serve_clients(simulation: &mut Simulation) -> Result<(), Wrong> {
     let regions = simulation.world.led_regions();
     let ranges: Vec<KeyRange> = regions.into_iter().map(|region| region.range).collect();
-    simulation.clients.ask(&mut simulation.world, |workload, now, wishes| workload.probe(now, &ranges, wishes));
+    simulation.clients.ask(&mut simulation.world, |workload, now, outputs| workload.probe(now, &ranges, outputs));
     let deadline = simulation.world.now + LIVENESS_BOUND;
     let mut look_at = simulation.world.now;
     loop {
@@ -162,7 +162,7 @@ fn wait_for_clients(simulation: &mut Simulation, what: &str) -> Result<(), Wrong
 
 /// Lets the clients read everything once more: a write that was lost is then missed.
 fn read_back(simulation: &mut Simulation) -> Result<(), Wrong> {
-    simulation.clients.ask(&mut simulation.world, |workload, now, wishes| workload.read_back(now, wishes));
+    simulation.clients.ask(&mut simulation.world, |workload, now, outputs| workload.read_back(now, outputs));
     wait_for_clients(simulation, "everything was read once more")?;
     rest_clients(simulation)
 }

@@ -92,7 +92,7 @@ mod tests {
             loads.filter(|load| load.requests_per_second > 0 && load.bytes_per_second > 0).count()
         };
         founding::found(&mut simulation).unwrap();
-        simulation.clients.ask(&mut simulation.world, |workload, now, wishes| workload.start(now, wishes));
+        simulation.clients.ask(&mut simulation.world, |workload, now, outputs| workload.start(now, outputs));
         simulation.until(BOUND, "both regions have a load", |simulation| busy(simulation) == 2).unwrap();
         simulation.clients.ask(&mut simulation.world, |workload, _, _| workload.stop());
         simulation.until(BOUND, "no region has a load", |simulation| busy(simulation) == 0).unwrap();

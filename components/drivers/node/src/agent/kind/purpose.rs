@@ -41,7 +41,7 @@ impl Purpose {
     }
 
     /// The kind that an open cluster takes for this request; open if the request decides nothing.
-    pub fn wish(self) -> ClusterKind {
+    pub fn wanted_kind(self) -> ClusterKind {
         match self {
             Self::RawRead | Self::RawDelete | Self::RawDeleteRange | Self::SplitAtRows => ClusterKind::Open,
             Self::RawWrite | Self::SplitAtPlainKeys => ClusterKind::Raw,
@@ -82,7 +82,7 @@ mod tests {
             Verdict::Refuse(text) => panic!("{text}"),
         };
         // The verdicts in a cluster that was open, in a raw one, and in one for transactions.
-        for (purpose, wish, verdicts) in [
+        for (purpose, wanted, verdicts) in [
             (Purpose::RawRead, "open", "yyn"),
             (Purpose::RawDelete, "open", "-yn"),
             (Purpose::RawDeleteRange, "open", "-y-"),
@@ -91,8 +91,12 @@ mod tests {
             (Purpose::of_split(&[mvcc::key::encode(b"a")]), "open", "yyy"),
             (Purpose::of_split(&[mvcc::key::encode(b"a"), "b".into()]), "raw", "yyn"),
         ] {
-            let found = [purpose.wish(), ClusterKind::Raw, ClusterKind::TXN].map(|kind| letter(purpose, kind));
-            assert_eq!((purpose.wish().name(), String::from_iter(found).as_str()), (wish, verdicts), "{purpose:?}");
+            let found = [purpose.wanted_kind(), ClusterKind::Raw, ClusterKind::TXN].map(|kind| letter(purpose, kind));
+            assert_eq!(
+                (purpose.wanted_kind().name(), String::from_iter(found).as_str()),
+                (wanted, verdicts),
+                "{purpose:?}"
+            );
         }
     }
 }

@@ -38,7 +38,7 @@ impl Kinds {
     /// open. The store has the kind on disk by then. The answer is `None` if the coordinator cannot be asked now.
     pub fn ask(&self, purpose: Purpose, responder: Responder<Option<ClusterKind>>) {
         match self.store.kind() {
-            ClusterKind::Open => self.inbox.post(Event::KindWanted(purpose.wish(), responder)),
+            ClusterKind::Open => self.inbox.post(Event::KindWanted(purpose.wanted_kind(), responder)),
             kind => responder.respond(Some(kind)),
         }
     }
@@ -47,7 +47,7 @@ impl Kinds {
 /// All that waits for one question.
 #[derive(Default)]
 struct Waiting {
-    /// Each request with its wish.
+    /// Each request with the kind that it wants.
     requests: Vec<(ClusterKind, Responder<Option<ClusterKind>>)>,
     steps: Vec<RegionHeartbeatResponse>,
 }
@@ -57,10 +57,10 @@ impl Waiting {
         self.requests.len() + self.steps.len()
     }
 
-    /// The wish of the first request that decides.
-    fn wish(&self) -> ClusterKind {
-        let mut wishes = self.requests.iter().map(|(wish, _)| *wish);
-        wishes.find(|wish| *wish != ClusterKind::Open).unwrap_or(ClusterKind::Open)
+    /// The kind that the first deciding request wants.
+    fn wanted_kind(&self) -> ClusterKind {
+        let mut kinds = self.requests.iter().map(|(wanted, _)| *wanted);
+        kinds.find(|wanted| *wanted != ClusterKind::Open).unwrap_or(ClusterKind::Open)
     }
 }
 
@@ -86,8 +86,12 @@ impl KindQuestions {
         self.due
     }
 
-    pub(in crate::agent) fn wanted(&mut self, wish: ClusterKind, responder: Responder<Option<ClusterKind>>) {
-        if self.next.len() < MAX_WAITING { self.next.requests.push((wish, responder)) } else { responder.respond(None) }
+    pub(in crate::agent) fn wanted(&mut self, wanted: ClusterKind, responder: Responder<Option<ClusterKind>>) {
+        if self.next.len() < MAX_WAITING {
+            self.next.requests.push((wanted, responder))
+        } else {
+            responder.respond(None)
+        }
     }
 
     /// Keeps a split back in an open store, and returns any other step. The coordinator may have decided for this very
@@ -112,15 +116,15 @@ impl KindQuestions {
         out: &mut Vec<Output>,
     ) -> Vec<RegionHeartbeatResponse> {
         if self.current.is_none() && (self.next.len() > 0 || self.due.is_some_and(|due| due <= now)) {
-            let wish = self.next.wish();
+            let wanted = self.next.wanted_kind();
             let kind = env.store.kind();
             (self.current, self.due) = (Some(std::mem::take(&mut self.next)), None);
             if kind != ClusterKind::Open {
                 self.end(now, env, Some(kind));
-            } else if planted!("store-decides-kind") && wish != ClusterKind::Open {
-                write(env, wish, out);
+            } else if planted!("store-decides-kind") && wanted != ClusterKind::Open {
+                write(env, wanted, out);
             } else {
-                out.push(Output::call(Caller::Kind, Call::DecideKind(wish)));
+                out.push(Output::call(Caller::Kind, Call::DecideKind(wanted)));
             }
         }
         std::mem::take(&mut self.released)

@@ -25,12 +25,12 @@ impl Bench {
         told
     }
 
-    /// Ends the one question that is under way, and returns its wish.
+    /// Ends the one question that is under way, and returns the kind that it asks for.
     fn answer(&mut self, kind: Option<ClusterKind>) -> ClusterKind {
-        let [(id, wish)] = std::mem::take(&mut self.questions)[..] else { panic!("not one question") };
+        let [(id, wanted)] = std::mem::take(&mut self.questions)[..] else { panic!("not one question") };
         let outcome = kind.map(Answer::Kind).ok_or_else(|| CallError::new(CallErrorKind::Unreachable, "cut"));
         self.settle(Input::Answer(id, outcome));
-        wish
+        wanted
     }
 }
 
@@ -40,7 +40,7 @@ fn a_request_waits_for_the_next_question_and_for_the_disk() {
     let told = [Purpose::RawRead, Purpose::Transaction, Purpose::RawWrite].map(|purpose| bench.ask(purpose));
     assert_eq!(bench.answer(Some(OPEN)), OPEN);
     bench.jobs_left = 0;
-    assert_eq!(bench.answer(Some(RAW)), TXN, "the first wish is sent, and another store was faster");
+    assert_eq!(bench.answer(Some(RAW)), TXN, "the first wanted kind is sent, and another store was faster");
     assert!(told.iter().all(|told| told.try_recv().is_err()) && bench.stepper.handle().kind() == OPEN);
     bench.jobs.pop().unwrap().run();
     bench.settle(Input::Wake);

@@ -57,7 +57,7 @@ struct Bench {
     /// The second and the flag of each store heartbeat.
     store_heartbeats: Vec<(u64, bool)>,
     heartbeats: Vec<RegionHeartbeatRequest>,
-    /// Questions for the kind, with their wishes. The tests answer them.
+    /// Questions for the kind, each with the kind that it asks for. The tests answer them.
     questions: Vec<(CallId, ClusterKind)>,
     /// How often the store has asked for the ids of a split.
     splits_asked: usize,
@@ -179,7 +179,7 @@ impl Bench {
                     outcome.ok_or_else(|| CallError::new(CallErrorKind::Unreachable, "cut")),
                 ));
             }
-            Output::Call(id, Call::DecideKind(wish)) => self.questions.push((id, wish)),
+            Output::Call(id, Call::DecideKind(wanted)) => self.questions.push((id, wanted)),
             Output::Call(_, Call::AskSplit { .. }) => self.splits_asked += 1,
             Output::Call(id, Call::GetRegionById(_)) => return Some(Input::Answer(id, Ok(Answer::Region(None)))),
             Output::Call(id, Call::GetStores) => {

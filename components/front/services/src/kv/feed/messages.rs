@@ -13,13 +13,13 @@ pub(super) const BATCH_BYTES: usize = 256 << 10;
 const ROUND_BYTES: usize = 1 << 20;
 
 /// A decoded watch request: the watched range, where the watch starts, and its options.
-pub(super) struct Wish {
+pub(super) struct WatchParameters {
     pub(super) range: KeyRange,
     pub(super) start: Start,
     pub(super) options: WatchOptions,
 }
 
-impl Wish {
+impl WatchParameters {
     pub(super) fn read(request: WatchRequest, spare: Spare) -> Result<Self, Status> {
         let start = match request.start {
             None | Some(watch_request::Start::Snapshot(false)) => Start::Now,

@@ -28,7 +28,7 @@ use tonic::{Request, Response, Status};
 use txn::watch::{Cursor, Hold, Spare};
 use types::ClusterKind;
 
-use self::messages::{Wish, status_of};
+use self::messages::{WatchParameters, status_of};
 use self::stream::{Opener, WatchStream};
 use super::evaluate::Evaluator;
 use super::limits::outgoing::with_reservations;
@@ -51,7 +51,8 @@ impl Feed for FeedService {
     async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<BoxStream<WatchResponse>>, Status> {
         let mut access = Access::of(request.extensions());
         let transactions = self.transactions(!access.rights().allows(Need::Writer)).await?;
-        let Wish { range, start, options } = Wish::read(request.into_inner(), self.spare.account())?;
+        let WatchParameters { range, start, options } =
+            WatchParameters::read(request.into_inner(), self.spare.account())?;
         // Authorize only now, because the range may have come from a cursor. The reader refuses a cursor of any other
         // range.
         authorize_watch(&mut access, &range)?;

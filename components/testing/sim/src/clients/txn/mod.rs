@@ -153,7 +153,7 @@ impl Clients {
         match kind {
             Some(ClusterKind::Raw) if self.raw_clients.is_some() => {
                 self.workload = self.raw_clients.take();
-                self.ask(world, |workload, now, wishes| workload.start(now, wishes));
+                self.ask(world, |workload, now, outputs| workload.start(now, outputs));
             }
             Some(_) if self.raw_clients.is_some() => {
                 self.raw_clients = None;

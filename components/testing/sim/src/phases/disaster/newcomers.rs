@@ -77,7 +77,7 @@ fn remove_survivor(simulation: &mut Simulation, store: StoreId, others: &[usize]
         simulation.world.tell_operator(|coordinator| coordinator.request(removal))?;
         Ok(others.iter().any(|at| is_removed(&simulation.world.nodes[*at])))
     })?;
-    simulation.clients.ask(&mut simulation.world, |workload, now, wishes| workload.start(now, wishes));
+    simulation.clients.ask(&mut simulation.world, |workload, now, outputs| workload.start(now, outputs));
     simulation.clients.let_transactions_run(&simulation.world, true);
     Ok(())
 }

@@ -139,7 +139,7 @@ fn pause_clients(world: &mut World, clients: &mut Clients) {
             clients.let_transactions_run(world, false);
         }
         1 => {
-            clients.ask(world, |workload, now, wishes| workload.start(now, wishes));
+            clients.ask(world, |workload, now, outputs| workload.start(now, outputs));
             clients.let_transactions_run(world, true);
         }
         _ => {}
