@@ -48,7 +48,7 @@ struct State {
     spans: Spans,
     has_keeper: bool,
     /// The keeper's wake-up: when this sender is dropped, the keeper looks at the watched ranges again.
-    bell: Option<oneshot::Sender<()>>,
+    wake_up: Option<oneshot::Sender<()>>,
     /// The highest resolved revision of any ring when an event last arrived late, below a resolved ts. A watcher that
     /// has begun at or before this revision may have missed that event.
     broken: i64,
@@ -185,15 +185,15 @@ impl Hub {
 
 /// The methods that the keeper and the readers call.
 impl Hub {
-    /// Returns the ranges to keep reading, and the watched ranges that none of them covers. `bell` is dropped, which
+    /// Returns the ranges to keep reading, and the watched ranges that none of them covers. `wake_up` is dropped, which
     /// wakes the caller, when another uncovered range is watched.
     ///
     /// With `shrinks`, all watched ranges count as uncovered, and replace the spans that enclose them. A span that
     /// nobody watches stays for `SpanBounds::period`, for the next waiter of a lock, or for a client that reconnects.
-    pub fn survey(&self, shrinks: bool, bell: oneshot::Sender<()>) -> (Vec<KeyRange>, Vec<KeyRange>) {
+    pub fn survey(&self, shrinks: bool, wake_up: oneshot::Sender<()>) -> (Vec<KeyRange>, Vec<KeyRange>) {
         let now = self.context.host().now();
         let state = &mut *self.state.lock();
-        state.bell = Some(bell);
+        state.wake_up = Some(wake_up);
         let mut open = Vec::<KeyRange>::new();
         for watched_range in state.streams.values().filter_map(|place| place.watched_range.as_ref()) {
             let is_served = state.spans.serve(watched_range, now);
@@ -320,7 +320,7 @@ impl Subscription {
         let state = &mut *self.hub.state.lock();
         let is_served = keys.as_ref().is_none_or(|keys| state.spans.serve(keys, self.hub.context.host().now()));
         if !is_served {
-            state.bell = None;
+            state.wake_up = None;
         }
         state.streams.entry(self.id).and_modify(|place| place.watched_range = keys);
     }

@@ -38,8 +38,8 @@ pub async fn keep(hub: Arc<Hub>) {
         if shrinks {
             shrunk = now;
         }
-        let (bell, rung) = oneshot::channel();
-        let (mut ranges, watched_ranges) = hub.survey(shrinks, bell);
+        let (wake_up, woken) = oneshot::channel();
+        let (mut ranges, watched_ranges) = hub.survey(shrinks, wake_up);
         ranges.extend(widen(&hub.context, watched_ranges).await);
         let Some(new) = hub.replace(cut(ranges, most)) else { return };
         let is_changed = !new.is_empty();
@@ -52,7 +52,7 @@ pub async fn keep(hub: Arc<Hub>) {
         // After a change, run the next round at once. A range that was watched during this round has sent no wake-up if
         // a span covered it then, and that span may be replaced now.
         if !is_changed {
-            host.before(now + UPKEEP_PERIOD.min(period), rung).await;
+            host.before(now + UPKEEP_PERIOD.min(period), woken).await;
         }
     }
 }

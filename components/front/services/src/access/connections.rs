@@ -56,7 +56,7 @@ struct Login {
     /// The first user who has logged in on the connection, or has shown a token.
     user: OnceLock<Arc<str>>,
     /// Wakes the connection's task after a login, and when the connection is evicted.
-    bell: Notify,
+    wake_up: Notify,
 }
 
 /// The party against whose share a connection counts.
@@ -113,7 +113,7 @@ pub(crate) fn claim_connection(extensions: &Extensions, user: &Arc<str>) -> Resu
         connections.take(&holder, &access)?;
     }
     login.user.get_or_init(|| Arc::clone(user));
-    login.bell.notify_one();
+    login.wake_up.notify_one();
     Ok(())
 }
 
@@ -201,7 +201,7 @@ impl Strangers {
             }
             self.last_push = Some(Instant::now());
         }
-        self.remove((largest, oldest)).inspect(|login| login.bell.notify_one()).is_some()
+        self.remove((largest, oldest)).inspect(|login| login.wake_up.notify_one()).is_some()
     }
 }
 
@@ -216,7 +216,7 @@ impl Place {
         loop {
             tokio::select! {
                 () = access.changed() => {}
-                () = login.bell.notified() => {}
+                () = login.wake_up.notified() => {}
             }
             let holder = connections.holder(&access, login.user.get());
             if holder != self.holder {
