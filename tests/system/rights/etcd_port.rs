@@ -87,10 +87,10 @@ fn a_password_opens_only_the_keys_and_leases_of_its_user() {
         let bearer = gateway.showing("authorization", &format!("Bearer {of_app}"));
         root.put("x/1", "hidden").await;
         assert_eq!(next(&mut anonymous).await["code"], 14);
-        for stranger in [&gateway, &grpc] {
-            fails(stranger, "kv/range", key("a/1"), NO_NAME).await;
-            fails(stranger, "maintenance/snapshot", json!({}), NO_NAME).await;
-            let refusal = stranger.call("watch", json!({ "create_request": key("a/1") })).await;
+        for anonymous_caller in [&gateway, &grpc] {
+            fails(anonymous_caller, "kv/range", key("a/1"), NO_NAME).await;
+            fails(anonymous_caller, "maintenance/snapshot", json!({}), NO_NAME).await;
+            let refusal = anonymous_caller.call("watch", json!({ "create_request": key("a/1") })).await;
             assert_eq!(refusal["cancel_reason"], format!("rpc error: code = InvalidArgument desc = {NO_NAME}"));
         }
         passes(&gateway, "cluster/member/list", json!({})).await;

@@ -48,7 +48,7 @@ enum Holder {
     /// A store, or any accepted caller while rights are off.
     Trusted,
     User(Arc<Granted>),
-    Stranger(Refusal),
+    Anonymous(Refusal),
 }
 
 impl Rules {
@@ -73,10 +73,10 @@ impl Rules {
         let is_on = self.policy.enabled;
         let holder = match (&caller.identity, caller.token.as_ref().filter(|_| is_on)) {
             (_, Some(token)) => {
-                self.policy.user_of(token).map_or(Holder::Stranger(Refusal::BadToken), |name| self.user(name))
+                self.policy.user_of(token).map_or(Holder::Anonymous(Refusal::BadToken), |name| self.user(name))
             }
-            (Identity::Anonymous, None) => Holder::Stranger(Refusal::Anonymous),
-            (Identity::Plain, None) if is_on && caller.port == Port::Etcd => Holder::Stranger(Refusal::Anonymous),
+            (Identity::Anonymous, None) => Holder::Anonymous(Refusal::Anonymous),
+            (Identity::Plain, None) if is_on && caller.port == Port::Etcd => Holder::Anonymous(Refusal::Anonymous),
             (Identity::Certificate(shown), None) if is_on && !shown.is_store => self.user(&shown.name),
             (Identity::Plain | Identity::Certificate(_), None) => Holder::Trusted,
         };
@@ -87,7 +87,7 @@ impl Rules {
     fn user(&self, name: &str) -> Holder {
         match self.users.get(name) {
             Some(granted) => Holder::User(Arc::clone(granted.get_or_init(|| Granted::new(&self.policy, name).into()))),
-            None => Holder::Stranger(Refusal::NoUser(name.to_owned())),
+            None => Holder::Anonymous(Refusal::NoUser(name.to_owned())),
         }
     }
 }
@@ -172,7 +172,7 @@ impl Rights {
 
     /// The rights of a client at a server that does not know the policy (J18).
     pub const UNKNOWN: Self =
-        Self { holder: Holder::Stranger(Refusal::UnknownPolicy), port: Port::Main, read_only: None };
+        Self { holder: Holder::Anonymous(Refusal::UnknownPolicy), port: Port::Main, read_only: None };
 
     /// Whether every need is met.
     #[inline]
@@ -181,7 +181,7 @@ impl Rights {
             && match &self.holder {
                 Holder::Trusted => true,
                 Holder::User(granted) => granted.is_root,
-                Holder::Stranger(_) => false,
+                Holder::Anonymous(_) => false,
             }
     }
 
@@ -191,7 +191,7 @@ impl Rights {
             && match &self.holder {
                 Holder::Trusted => true,
                 Holder::User(granted) => granted.is_root || granted.allows(need, self.port),
-                Holder::Stranger(_) => need == Need::Nothing,
+                Holder::Anonymous(_) => need == Need::Nothing,
             }
     }
 
@@ -205,7 +205,7 @@ impl Rights {
     #[cold]
     fn refusal(&self, need: Need<'_>) -> Refusal {
         match (&self.holder, self.mark_against(need)) {
-            (Holder::Stranger(refusal), _) => refusal.clone(),
+            (Holder::Anonymous(refusal), _) => refusal.clone(),
             (_, Some(name)) => Refusal::ReadOnly(name.to_owned()),
             _ if need == Need::MonitorKeys && !self.allows(Need::Monitor) => self.refusal(Need::Monitor),
             (_, None) => Refusal::lacks(self.user().unwrap_or_default(), need, self.granted().map(|own| &*own.policy)),
@@ -222,7 +222,7 @@ impl Rights {
         if let Holder::User(granted) = &self.holder { Some(granted) } else { None }
     }
 
-    /// The name of the user. `None` for a store, for a stranger, and while rights are off.
+    /// The name of the user. `None` for a store, for an anonymous caller, and while rights are off.
     pub fn user(&self) -> Option<&str> {
         self.shared_user().map(|name| &**name)
     }

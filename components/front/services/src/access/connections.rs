@@ -22,26 +22,26 @@ use tokio::sync::Notify;
 use super::{Access, Authorizer};
 
 /// Anonymous connections can always use the port's limit divided by this number.
-const SHARE_OF_STRANGERS: usize = 16;
+const ANONYMOUS_SHARE: usize = 16;
 /// At a port where clients can log in with a password, the anonymous connections also get a user's share, under this
 /// name.
 const NO_LOGIN: &str = "(no login)";
 /// A machine that has about the most anonymous connections evicts one at most once in this time. The evicted client
 /// connects again at once. It must then be refused, so that it backs off and does not evict the next one.
 const PUSH_INTERVAL: Duration = Duration::from_millis(100);
-const STRANGERS: &str = "too many connections have no user: log in, or ask for `raftyard ctl user add USER`";
+const TOO_MANY_ANONYMOUS: &str = "too many connections have no user: log in, or ask for `raftyard ctl user add USER`";
 
 /// The connections of one port.
 struct Connections {
     authorizer: Authorizer,
     port: Port,
     shares: Shares,
-    strangers: Mutex<Strangers>,
+    anonymous: Mutex<AnonymousConnections>,
 }
 
 /// The anonymous connections of one port.
 #[derive(Default)]
-struct Strangers {
+struct AnonymousConnections {
     /// The connections of each IP address. Their numbers rise with time, so the oldest connection comes first.
     machines: BTreeMap<Option<IpAddr>, BTreeMap<u64, Arc<Login>>>,
     count: usize,
@@ -65,7 +65,7 @@ enum Holder {
     /// Root, a store, or any caller while rights are off.
     Root,
     User(Arc<str>),
-    Stranger,
+    Anonymous,
 }
 
 /// A connection's entry in the counts of the port. Dropping it frees the place.
@@ -73,8 +73,8 @@ struct Place {
     connections: Arc<Connections>,
     holder: Holder,
     _share: Option<Share>,
-    /// The IP address and the number of an anonymous connection: its key in `Strangers`.
-    stranger: Option<(Option<IpAddr>, u64)>,
+    /// The IP address and the number of an anonymous connection: its key in `AnonymousConnections`.
+    anonymous_id: Option<(Option<IpAddr>, u64)>,
 }
 
 impl Authorizer {
@@ -83,7 +83,7 @@ impl Authorizer {
     pub fn admission(&self, port: Port, most: usize) -> crate::port::Admission {
         let shares = Shares::new(if port == Port::Etcd { "etcd connections" } else { "connections" }, most);
         self.report(&shares);
-        let connections = Arc::new(Connections { authorizer: self.clone(), port, shares, strangers: Mutex::default() });
+        let connections = Arc::new(Connections { authorizer: self.clone(), port, shares, anonymous: Mutex::default() });
         Arc::new(move |connection| {
             let access = connections.authorizer.access(connection.at_port(port), Uri::from_static("/"));
             let login = connection.notes::<Login>();
@@ -130,7 +130,7 @@ impl Connections {
             Some((_, user)) if user.roles.contains(rights::ROOT) => Holder::Root,
             Some((name, _)) => Holder::User(Arc::clone(name)),
             None if shown.is_root() => Holder::Root,
-            None => Holder::Stranger,
+            None => Holder::Anonymous,
         }
     }
 
@@ -150,27 +150,27 @@ impl Connections {
 
     fn enter(self: &Arc<Self>, holder: Holder, access: &Access, login: &Arc<Login>) -> Result<Place, String> {
         let connections = Arc::clone(self);
-        if holder != Holder::Stranger {
-            return Ok(Place { connections, _share: self.take(&holder, access)?, holder, stranger: None });
+        if holder != Holder::Anonymous {
+            return Ok(Place { connections, _share: self.take(&holder, access)?, holder, anonymous_id: None });
         }
         let has_passwords = || self.authorizer.rules().policy().users.values().any(|user| user.password.is_some());
         let may_log_in = self.port == Port::Etcd && has_passwords();
         let share = if may_log_in { self.shares.take(Some(&NO_LOGIN.into()), 1).ok() } else { None };
         let machine = access.caller().and_then(|caller| Some(caller.address?.ip()));
-        let mut strangers = self.strangers.lock();
-        let has_room = share.is_some() || strangers.count < self.shares.most().div_ceil(SHARE_OF_STRANGERS);
+        let mut anonymous = self.anonymous.lock();
+        let has_room = share.is_some() || anonymous.count < self.shares.most().div_ceil(ANONYMOUS_SHARE);
         // The new connection may be root's, which has not logged in yet. So it evicts an old anonymous connection.
-        if !(has_room || may_log_in && strangers.push_out(machine)) {
-            access.audit_refusal(&STRANGERS);
-            return Err(STRANGERS.to_owned());
+        if !(has_room || may_log_in && anonymous.push_out(machine)) {
+            access.audit_refusal(&TOO_MANY_ANONYMOUS);
+            return Err(TOO_MANY_ANONYMOUS.to_owned());
         }
-        let stranger = Some((machine, strangers.add(machine, login)));
+        let anonymous_id = Some((machine, anonymous.add(machine, login)));
         let share = share.or_else(|| self.shares.take(None, 1).ok());
-        Ok(Place { connections, holder, _share: share, stranger })
+        Ok(Place { connections, holder, _share: share, anonymous_id })
     }
 }
 
-impl Strangers {
+impl AnonymousConnections {
     fn add(&mut self, machine: Option<IpAddr>, login: &Arc<Login>) -> u64 {
         self.count += 1;
         self.last_number += 1;
@@ -211,7 +211,7 @@ impl Place {
     async fn keep(mut self, mut access: Access, login: Arc<Login>) {
         let connections = Arc::clone(&self.connections);
         let has_place = |(machine, number): (_, u64)| {
-            connections.strangers.lock().machines.get(&machine).is_some_and(|own| own.contains_key(&number))
+            connections.anonymous.lock().machines.get(&machine).is_some_and(|own| own.contains_key(&number))
         };
         loop {
             tokio::select! {
@@ -224,7 +224,7 @@ impl Place {
                 drop(self);
                 let Ok(place) = connections.enter(holder, &access, &login) else { return };
                 self = place;
-            } else if !self.stranger.is_none_or(has_place) {
+            } else if !self.anonymous_id.is_none_or(has_place) {
                 return;
             }
         }
@@ -233,8 +233,8 @@ impl Place {
 
 impl Drop for Place {
     fn drop(&mut self) {
-        if let Some(stranger) = self.stranger {
-            self.connections.strangers.lock().remove(stranger);
+        if let Some(anonymous_id) = self.anonymous_id {
+            self.connections.anonymous.lock().remove(anonymous_id);
         }
     }
 }
@@ -244,17 +244,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_machine_with_few_strangers_always_pushes_one_of_the_largest_out() {
+    fn a_machine_with_few_anonymous_connections_always_pushes_one_of_the_largest_out() {
         let [leaky, other] = [1, 2].map(|last| Some(IpAddr::from([192, 0, 2, last])));
-        let mut strangers = Strangers::default();
-        (0..8).for_each(|_| _ = strangers.add(leaky, &Arc::default()));
-        assert!(strangers.push_out(leaky));
-        strangers.last_push = Some(Instant::now() + Duration::from_secs(3600));
-        assert!(!strangers.push_out(leaky));
-        while strangers.push_out(other) {
-            strangers.add(other, &Arc::default());
+        let mut anonymous = AnonymousConnections::default();
+        (0..8).for_each(|_| _ = anonymous.add(leaky, &Arc::default()));
+        assert!(anonymous.push_out(leaky));
+        anonymous.last_push = Some(Instant::now() + Duration::from_secs(3600));
+        assert!(!anonymous.push_out(leaky));
+        while anonymous.push_out(other) {
+            anonymous.add(other, &Arc::default());
         }
-        assert_eq!(Vec::from_iter(strangers.machines[&leaky].keys().copied()), [5, 6, 7, 8]);
-        assert_eq!(strangers.count, 7);
+        assert_eq!(Vec::from_iter(anonymous.machines[&leaky].keys().copied()), [5, 6, 7, 8]);
+        assert_eq!(anonymous.count, 7);
     }
 }
