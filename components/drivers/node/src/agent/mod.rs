@@ -45,5 +45,5 @@ pub use inbox::Inbox;
 pub use join::{Join, JoinError, JoinOutput, JoinRecords, JoinWrite, Membership};
 pub use kind::{Kinds, Purpose, Verdict};
 pub use machine::Agent;
-pub use reports::petition;
+pub use reports::rebuild_request;
 pub use splits::{RequestedSplit, SplitRequests};

@@ -29,7 +29,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 const SETTLING: Duration = Duration::from_secs(60);
 
 /// The identity of a directory that can ask for the permit without its engines.
-pub(crate) fn petitioner(dir: &Path) -> Option<Identity> {
+pub(crate) fn rebuild_requester(dir: &Path) -> Option<Identity> {
     Identity::read(dir).filter(|_| demanded_level(dir) >= level::REBUILD && damaged::can_move(dir))
 }
 
@@ -63,13 +63,13 @@ impl Shut<'_> {
         let waits = format!("store {store} is damaged ({}), and only waits for its rebuild", damage.cause);
         self.starting.wait_for(&waits);
         self.starting.show_damage(Some(damage.cause.clone()));
-        let petition = node::agent::petition(identity.ident, damage, server(self.dir, identity, self.address));
+        let request = node::agent::rebuild_request(identity.ident, damage, server(self.dir, identity, self.address));
         let used_size = damaged::store_bytes(self.dir);
         let mut told = String::new();
         loop {
             let (capacity, available) = disk.space().map_or((0, 0), |space| (space.capacity, space.available));
             let detail =
-                match pd.store_heartbeat(&StoreStats { capacity, available, used_size, ..petition.clone() }).await {
+                match pd.store_heartbeat(&StoreStats { capacity, available, used_size, ..request.clone() }).await {
                     Ok(answer) => match answer.repair.unwrap_or_default() {
                         Repair { may_rebuild: true, .. } => return damaged::begin(self.dir).map_err(self.unwritable()),
                         Repair { detail, .. } => detail,

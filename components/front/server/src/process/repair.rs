@@ -10,7 +10,7 @@ use snapshot::DataDisk;
 
 use super::observer::Cause;
 use super::store::StoreNode;
-use crate::cluster::rebuild::petitioner;
+use crate::cluster::rebuild::rebuild_requester;
 use crate::config::Config;
 use crate::data_dir::identity::Identity;
 use crate::data_dir::{copy, damaged};
@@ -55,7 +55,7 @@ impl StoreNode {
         let start =
             |on_damage| Self::launch(config, on_damage, &Registry::new(), logger, on_wait, &|_, resolver| resolver);
         match start(on_damage) {
-            Err(error) if error.is_damage() && on_damage == OnDamage::Rebuild && petitioner(dir).is_some() => {
+            Err(error) if error.is_damage() && on_damage == OnDamage::Rebuild && rebuild_requester(dir).is_some() => {
                 let Ok(disk) = DataDisk::open(dir) else { return Err(NodeError::Damaged(Box::new(error))) };
                 if disk.damage().is_some() {
                     warn!(logger, "the damaged store does not open"; "reason" => %error);
@@ -76,7 +76,8 @@ impl StoreNode {
         let dir = &config.server.data_dir;
         let role = &self.started.role;
         let damage = self.handle().engines().disk.damage();
-        let can_wait = damage.is_some_and(|damage| damage.kind == DamageKind::Unreadable) && petitioner(dir).is_some();
+        let can_wait =
+            damage.is_some_and(|damage| damage.kind == DamageKind::Unreadable) && rebuild_requester(dir).is_some();
         match role.observer.cause() {
             Some(Cause::Copy) => AfterFailure::ExitForGood,
             _ if config.server.single => AfterFailure::Exit,
@@ -93,7 +94,7 @@ impl StoreNode {
 
 /// What a store says when it must not open its engines, and can ask for the permit instead.
 pub(super) fn shut_store(dir: &Path, on_damage: OnDamage) -> Option<(Identity, Damage, DataDisk)> {
-    let identity = petitioner(dir).filter(|_| on_damage != OnDamage::Report && !damaged::has_begun(dir))?;
+    let identity = rebuild_requester(dir).filter(|_| on_damage != OnDamage::Report && !damaged::has_begun(dir))?;
     let disk = DataDisk::open(dir).ok().filter(|disk| !disk.is_banned())?;
     let damage =
         disk.damage().filter(|damage| damage.kind == DamageKind::WentBack || on_damage == OnDamage::StayShut)?;

@@ -123,7 +123,7 @@ pub(super) fn a_shut_store_is_rebuilt(stage: &mut StagedCluster<'_>) -> Played {
     stage.turn_off(DAMAGED);
     let damage = Damage { kind: DamageKind::WentBack, cause: "a lost tail".to_owned() };
     rebuilds::mark(&mut stage.simulation.world, DAMAGED, &damage);
-    rebuilds::petition(&mut stage.simulation.world, DAMAGED, ident)?;
+    rebuilds::request_rebuild(&mut stage.simulation.world, DAMAGED, ident)?;
     stage.end_whole()
 }
 

@@ -65,9 +65,9 @@ pub(crate) fn hear(world: &mut World, at: usize, outcome: &Outcome) -> Result<()
 }
 
 /// A store with shut engines asks for the permit, until it has it.
-pub(crate) fn petition(world: &mut World, at: usize, ident: StoreIdent) -> Result<(), Wrong> {
+pub(crate) fn request_rebuild(world: &mut World, at: usize, ident: StoreIdent) -> Result<(), Wrong> {
     let damage = world.nodes[at].disk.damage().expect("only a damaged store stays shut");
-    let stats = Box::new(convert::store_stats(&node::agent::petition(ident, damage, server(world, at))));
+    let stats = Box::new(convert::store_stats(&node::agent::rebuild_request(ident, damage, server(world, at))));
     let answer: Arc<Mutex<Option<StoreAnswer>>> = Arc::default();
     let slot = Arc::clone(&answer);
     let reply = Reply::new(move |told| *slot.lock() = told.ok());
@@ -75,7 +75,7 @@ pub(crate) fn petition(world: &mut World, at: usize, ident: StoreIdent) -> Resul
     world.plan_action(PAUSE / 10, move |world| {
         let repair = answer.lock().take().map(|answer| answer.repair).unwrap_or_default();
         if !repair.may_rebuild {
-            world.plan_action(PAUSE, move |world| petition(world, at, ident));
+            world.plan_action(PAUSE, move |world| request_rebuild(world, at, ident));
         }
         follow(world, at, &repair)
     });

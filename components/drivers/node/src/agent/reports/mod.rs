@@ -19,5 +19,5 @@ mod warm;
 
 pub(super) use self::regions::RegionReports;
 pub(super) use self::sizes::Measurements;
-pub use self::soundness::petition;
+pub use self::soundness::rebuild_request;
 pub(super) use self::store::{EngineFigures, StoreReports};

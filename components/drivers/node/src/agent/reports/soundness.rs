@@ -111,9 +111,10 @@ fn message(damage: engine::Damage) -> Damage {
     Damage { kind: damage.kind.name().to_owned(), cause: damage.cause }
 }
 
-/// The heartbeat of a damaged store whose engines are shut. It only asks for the permit. A coordinator below
-/// [`level::REBUILD`](types::level::REBUILD) must never get it, because it would take the store for an empty one.
-pub fn petition(ident: engine::StoreIdent, damage: engine::Damage, server: Server) -> StoreStats {
+/// The rebuild request: the heartbeat of a damaged store whose engines are shut. It only asks for the permit. A
+/// coordinator below [`level::REBUILD`](types::level::REBUILD) must never get it, because it would take the store for
+/// an empty one.
+pub fn rebuild_request(ident: engine::StoreIdent, damage: engine::Damage, server: Server) -> StoreStats {
     let soundness =
         Soundness { damage: Some(message(damage)), proof: None, server: Some(Server { is_shut: true, ..server }) };
     StoreStats {
