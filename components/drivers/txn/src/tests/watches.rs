@@ -710,7 +710,7 @@ fn one_reader_at_a_time_borrows_memory_for_its_catch_up() {
         so_far(world) - before
     };
     assert_eq!(rounds(&mut world, &mut first, 11), 2);
-    assert!(rounds(&mut world, &mut second, 12) > 2, "the first reader has the only loan");
+    assert!(rounds(&mut world, &mut second, 12) > 2, "the first reader has the only memory permit");
     world.batches(&mut first);
     world.batches(&mut first);
     assert_eq!(rounds(&mut world, &mut third, 12), 2);
@@ -718,7 +718,7 @@ fn one_reader_at_a_time_borrows_memory_for_its_catch_up() {
 
 /// A memory permit allows a large plan, and so fewer scans of the range (W18).
 #[test]
-fn a_reader_waits_for_a_loan_when_its_small_plan_was_slow() {
+fn a_reader_waits_for_a_memory_permit_when_its_small_plan_was_slow() {
     let mut world = World::new(&[]);
     let start = world.present();
     (0..12).for_each(|_| world.put(&["a"], "v"));

@@ -25,7 +25,7 @@ use super::options::{Order, WatchOptions};
 use super::pages::Pages;
 use super::polls::Polls;
 use super::round::{Ready, Round};
-use super::spare::{CATCH_UP_BYTES, Loan};
+use super::spare::{CATCH_UP_BYTES, MemoryPermit};
 use super::stores::{Stores, common_moment};
 use crate::cluster::ClusterSession;
 use crate::error::WatchError;
@@ -52,10 +52,10 @@ const LAST_BACKOFF: Duration = Duration::from_millis(25);
 /// the versions that the cursor needs.
 const HISTORY_PERIOD: Duration = Duration::from_millis(500);
 /// After a plan that was too small for the backlog, the reader waits for a memory permit before it makes the next plan.
-/// It waits at most `LOAN_WAIT_FACTOR` times as long as the last plan took, and at most `MAX_LOAN_WAIT`. The wait needs
-/// a bound, because slow clients may keep all permits.
-const LOAN_WAIT_FACTOR: u32 = 32;
-const MAX_LOAN_WAIT: Duration = Duration::from_secs(60);
+/// It waits at most `PERMIT_WAIT_FACTOR` times as long as the last plan took, and at most `MAX_PERMIT_WAIT`. The wait
+/// needs a bound, because slow clients may keep all permits.
+const PERMIT_WAIT_FACTOR: u32 = 32;
+const MAX_PERMIT_WAIT: Duration = Duration::from_secs(60);
 
 pub(super) struct Reader {
     cluster: ClusterSession,
@@ -79,7 +79,7 @@ pub(super) struct Reader {
     /// When the reader has last sent a request that protects the cursor's versions from GC.
     history_kept: Instant,
     /// How long the next plan waits for a memory permit.
-    loan_wait: Duration,
+    permit_wait: Duration,
 }
 
 /// The changes that a plan has listed, and whose values have not been read yet (W15).
@@ -87,7 +87,7 @@ struct Backlog {
     plan: Round,
     /// How many changes the next round fetches. The number fits a round if the changes are as large as the last ones.
     count: usize,
-    _loan: Option<Loan>,
+    _permit: Option<MemoryPermit>,
 }
 
 /// A round that has read all that was available.
@@ -126,7 +126,7 @@ impl Reader {
             last: None,
             owes_mark: false,
             backlog: None,
-            loan_wait: Duration::ZERO,
+            permit_wait: Duration::ZERO,
             history_kept: cluster.host().now(),
             backoff: FIRST_BACKOFF,
         }
@@ -228,7 +228,7 @@ impl Reader {
         let mut backlog = match self.backlog.take().filter(|backlog| backlog.plan.until > *from) {
             Some(backlog) => backlog,
             None => {
-                let loan_wait = std::mem::take(&mut self.loan_wait);
+                let permit_wait = std::mem::take(&mut self.permit_wait);
                 let round = self.polls.round(&self.pages, from.clone(), wanted, pushed.clone()).await?;
                 if !round.is_abandoned || self.options.order == Order::Cheapest {
                     return Ok(round);
@@ -237,19 +237,20 @@ impl Reader {
                 let count = round.fitting_count();
                 // Free the round's memory before the plan allocates its own.
                 drop(round);
-                let loan = self.borrow(loan_wait).await;
+                let permit = self.borrow(permit_wait).await;
                 let began = self.cluster.host().now();
-                let plan_bytes = if loan.is_some() { CATCH_UP_BYTES } else { max_bytes.max(self.options.plan_bytes) };
+                let plan_bytes = if permit.is_some() { CATCH_UP_BYTES } else { max_bytes.max(self.options.plan_bytes) };
                 let plan = Round::plan(from.clone(), now, plan_bytes);
                 let plan = self.pages.fill(plan, vec![self.cursor.range.clone()], &pushed).await?;
                 if !plan.has_progress() {
                     return Ok(plan);
                 }
                 if plan.is_cut {
-                    self.loan_wait = (self.cluster.host().now().since(began) * LOAN_WAIT_FACTOR).min(MAX_LOAN_WAIT);
+                    self.permit_wait =
+                        (self.cluster.host().now().since(began) * PERMIT_WAIT_FACTOR).min(MAX_PERMIT_WAIT);
                 }
                 self.handle.note_plan(plan.bytes);
-                Backlog { plan, count, _loan: loan }
+                Backlog { plan, count, _permit: permit }
             }
         };
         let (round, versions) = backlog.plan.fetch(from.clone(), backlog.count, max_bytes);
@@ -260,12 +261,12 @@ impl Reader {
 
     /// Waits at most `wait` for a memory permit, which allows a large plan. Each plan costs a scan of the range, so
     /// with small plans the cost of a catch-up would grow with the square of its size (W18).
-    async fn borrow(&mut self, wait: Duration) -> Option<Loan> {
+    async fn borrow(&mut self, wait: Duration) -> Option<MemoryPermit> {
         let deadline = self.cluster.host().now() + wait;
         loop {
-            let loan = self.options.spare.as_ref()?.lend();
-            if loan.is_some() || self.cluster.host().now() >= deadline {
-                return loan;
+            let permit = self.options.spare.as_ref()?.lend();
+            if permit.is_some() || self.cluster.host().now() >= deadline {
+                return permit;
             }
             self.keep_history();
             self.cluster.host().sleep(BLIND_PAUSE).await;

@@ -17,7 +17,7 @@ pub struct Spare {
 }
 
 /// A memory permit. It lets a reader's plan keep [`CATCH_UP_BYTES`], until it is dropped.
-pub(super) struct Loan(Spare);
+pub(super) struct MemoryPermit(Spare);
 
 impl Spare {
     /// Returns a budget of `bytes`, with at least one permit.
@@ -36,14 +36,14 @@ impl Spare {
         self.lent.load(Ordering::Relaxed) > 0
     }
 
-    pub(super) fn lend(&self) -> Option<Loan> {
+    pub(super) fn lend(&self) -> Option<MemoryPermit> {
         self.free.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |free| free.checked_sub(1)).ok()?;
         self.lent.fetch_add(1, Ordering::Relaxed);
-        Some(Loan(self.clone()))
+        Some(MemoryPermit(self.clone()))
     }
 }
 
-impl Drop for Loan {
+impl Drop for MemoryPermit {
     fn drop(&mut self) {
         self.0.lent.fetch_sub(1, Ordering::Relaxed);
         self.0.free.fetch_add(1, Ordering::Relaxed);

@@ -37,7 +37,7 @@ const UNREAD: Duration = Duration::from_secs(5);
 const _: () = assert!(OPENING.as_millis() < UNREAD.as_millis(), "a stream that opens must not count as unread");
 /// Replaces `UNREAD` for a reader that holds a memory permit for a catch-up. Dropping that reader would waste the scan
 /// that has planned the catch-up.
-const UNREAD_WITH_LOAN: Duration = Duration::from_secs(60);
+const UNREAD_WITH_PERMIT: Duration = Duration::from_secs(60);
 /// After its last poll, a stream keeps GC from its history for this many times `gc.life-time`. Its client may still be
 /// working through a full window of responses.
 const UNREAD_LIVES: u32 = 6;
@@ -206,8 +206,8 @@ async fn tend(shared: Weak<Mutex<Shared>>, opener: Opener, evaluator: Arc<Evalua
         if unread >= UNREAD / 2 && unread / UNREAD_LIVES < life_time {
             tokio::spawn(client.keep_history(&shared.cursor));
         }
-        let has_loan = opener.options.spare.as_ref().is_some_and(Spare::has_lent);
-        let patience = if has_loan { UNREAD_WITH_LOAN } else { UNREAD };
+        let has_permit = opener.options.spare.as_ref().is_some_and(Spare::has_lent);
+        let patience = if has_permit { UNREAD_WITH_PERMIT } else { UNREAD };
         if unread >= patience && shared.reader.is_some() {
             shared.reader = None;
             shared.place.note(None);
