@@ -29,7 +29,7 @@ const QUESTIONS: usize = 16;
 pub(crate) type Pair = (Bytes, Bytes);
 
 /// A lease attachment in a copy: the two records that attach a key to its lease.
-pub(crate) struct Tie {
+pub(crate) struct LeaseAttachment {
     /// The value of the ownership record `o/key`.
     pub(crate) ownership: Bytes,
     /// The key of the entry `k/id/key`, whose value is empty.
@@ -71,21 +71,21 @@ impl Form {
     /// Converts a page of a snapshot into the pairs of a copy. The ownership records of freed keys are left out.
     pub(crate) async fn page(&self, snapshot: &Snapshot, page: Vec<Versioned>) -> Result<Vec<Pair>, Error> {
         let pairs = Vec::from_iter(page.into_iter().map(|pair| (pair.key.clone(), self.value(pair))));
-        let mut ties = self.ties(snapshot, &pairs).await?;
-        let in_copy = |(key, value): Pair| match ties.remove(&key) {
+        let mut attachments = self.attachments(snapshot, &pairs).await?;
+        let in_copy = |(key, value): Pair| match attachments.remove(&key) {
             None => Some((key, value)),
-            Some(tie) => Some((key, tie?.ownership)),
+            Some(attachment) => Some((key, attachment?.ownership)),
         };
         Ok(pairs.into_iter().filter_map(in_copy).collect())
     }
 
     /// Checks each ownership record among `pairs` against its key in the snapshot. Returns the lease attachment for the
     /// key of each record, or `None` if the leased key was freed (K20).
-    pub(crate) async fn ties(
+    pub(crate) async fn attachments(
         &self,
         snapshot: &Snapshot,
         pairs: &[Pair],
-    ) -> Result<BTreeMap<Bytes, Option<Tie>>, Error> {
+    ) -> Result<BTreeMap<Bytes, Option<LeaseAttachment>>, Error> {
         let mut spaces = BTreeMap::<&[u8], Vec<Pair>>::new();
         for pair in pairs.iter().filter(|_| !planted!("ownership-copied")) {
             if let Some(space) = self.space_of_ownership(&pair.0) {
@@ -125,23 +125,27 @@ impl Form {
 }
 
 /// Checks some ownership records of one space. Returns the key of each record, with its lease attachment if that holds.
-async fn judge(snapshot: &Snapshot, records: LeaseRecords, pairs: &[Pair]) -> Result<Vec<(Bytes, Option<Tie>)>, Error> {
+async fn judge(
+    snapshot: &Snapshot,
+    records: LeaseRecords,
+    pairs: &[Pair],
+) -> Result<Vec<(Bytes, Option<LeaseAttachment>)>, Error> {
     let judged = txn::judge_ownerships(snapshot, &records, pairs).await?;
     // An ownership record has the hash of its key's value. A value of the etcd port changes in a copy, so its hash is
     // computed anew.
     let of_port = judged.iter().filter(|(key, lease)| lease.is_some() && key.starts_with(etcd::PREFIX));
     let mut values = snapshot.batch_get_versioned(of_port.map(|(key, _)| key.clone()).collect()).await?;
     let stored = BTreeMap::from_iter(pairs.iter().cloned());
-    let tie = |(key, lease): (Bytes, Option<txn::LeaseId>)| {
+    let attachment = |(key, lease): (Bytes, Option<txn::LeaseId>)| {
         let name = records.ownership(&key);
-        let tie = lease.map(|lease| match values.remove(&key) {
+        let attachment = lease.map(|lease| match values.remove(&key) {
             Some(pair) => {
                 let [(entry, _), (_, ownership)] = records.of_attachment(lease, &key, &etcd::copied_value(pair));
-                Tie { ownership, entry }
+                LeaseAttachment { ownership, entry }
             }
-            None => Tie { ownership: stored[&name].clone(), entry: records.listed(lease, &key) },
+            None => LeaseAttachment { ownership: stored[&name].clone(), entry: records.listed(lease, &key) },
         });
-        (name, tie)
+        (name, attachment)
     };
-    Ok(judged.into_iter().map(tie).collect())
+    Ok(judged.into_iter().map(attachment).collect())
 }

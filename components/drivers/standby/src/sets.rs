@@ -156,11 +156,11 @@ impl<'a> Sets<'a> {
         let snapshot = self.primary.client.snapshot(at);
         let found = retry(|| snapshot.batch_get(names.clone())).await?;
         let pairs = Vec::from_iter(names.into_iter().zip(found).filter_map(|(name, value)| Some((name, value?))));
-        for (name, tie) in retry(|| self.form.ties(&snapshot, &pairs)).await? {
+        for (name, attachment) in retry(|| self.form.attachments(&snapshot, &pairs)).await? {
             // Overwrite the entry with an empty value. If this standby was the primary before, its entry may still name
             // the start timestamp of an earlier put, and the key would then seem to have lost its lease.
-            values.extend(tie.iter().map(|tie| (tie.entry.clone(), Some(Bytes::new()))));
-            values.insert(name, tie.map(|tie| tie.ownership));
+            values.extend(attachment.iter().map(|attachment| (attachment.entry.clone(), Some(Bytes::new()))));
+            values.insert(name, attachment.map(|attachment| attachment.ownership));
         }
         Ok(())
     }

@@ -54,8 +54,8 @@ pub async fn claims(snapshot: &Snapshot, listed: &[(Bytes, Bytes)]) -> Result<Ve
     let records = snapshot.cluster.lease_records()?;
     let mut claims = Vec::new();
     for part in listed.chunks(VALUES_AT_A_TIME) {
-        let tied = part.iter().filter(|(_, value)| Writer::decode(value).is_some());
-        let mut wanted = Vec::from_iter(tied.map(|(name, _)| name.clone()));
+        let attached = part.iter().filter(|(_, value)| Writer::decode(value).is_some());
+        let mut wanted = Vec::from_iter(attached.map(|(name, _)| name.clone()));
         let has_writers = !wanted.is_empty();
         let entries = Vec::from_iter(part.iter().filter_map(|(name, value)| Some((records.entry(name)?, value))));
         for (Entry { key, is_ticket, .. }, _) in &entries {

@@ -2,6 +2,7 @@
 //! error texts.
 
 mod adds;
+mod attachments;
 mod closed;
 mod collection;
 mod commands;
@@ -25,7 +26,6 @@ mod scans;
 mod skip_locked;
 mod tables;
 mod tickets;
-mod ties;
 mod timestamps;
 mod trips;
 mod watches;

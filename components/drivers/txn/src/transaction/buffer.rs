@@ -45,7 +45,7 @@ struct Entry {
 
 /// How the transaction's writes of a key affect the key's attachment to a lease (X14).
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Tie {
+pub enum LeaseAttachment {
     /// The transaction has only added to the stored value, so the key keeps its lease, if it has one.
     Stored,
     /// The transaction has attached the key to a lease, and has since then at most added to it.
@@ -61,7 +61,7 @@ pub struct Buffer {
     /// The pending additions. A key that is in `entries` has none, because its value is known.
     adds: BTreeMap<Bytes, Vec<Add>>,
     /// The keys whose lease records the commit must update.
-    pub ties: BTreeMap<Bytes, Tie>,
+    pub attachments: BTreeMap<Bytes, LeaseAttachment>,
     read_keys: BTreeSet<Bytes>,
     read_ranges: Vec<KeyRange>,
     bytes: usize,
@@ -124,12 +124,15 @@ impl Buffer {
     pub fn add(&mut self, key: Bytes, add: Add) -> Result<(), Error> {
         if let Some(entry) = self.entries.get(&key) {
             let old = entry.value();
-            let tie =
-                if entry.write.is_none() && old.is_some() { Some(Tie::Stored) } else { self.ties.get(&key).copied() };
+            let attachment = if entry.write.is_none() && old.is_some() {
+                Some(LeaseAttachment::Stored)
+            } else {
+                self.attachments.get(&key).copied()
+            };
             self.write(key.clone(), Write::Put(add(old)?))?;
             // The write above has marked the key as detached, but an addition keeps the lease. So set the state
             // afterwards.
-            self.ties.extend(tie.map(|tie| (key, tie)));
+            self.attachments.extend(attachment.map(|attachment| (key, attachment)));
             return Ok(());
         }
         check_size("key", key.len(), MAX_KEY_BYTES)?;
@@ -161,8 +164,8 @@ impl Buffer {
         let size = |write: &Write| key.len() + write.value().map_or(0, Bytes::len);
         check_size("key", key.len(), MAX_KEY_BYTES)?;
         check_size("value", write.value().map_or(0, Bytes::len), MAX_VALUE_BYTES)?;
-        if let Some(tie) = self.ties.get_mut(&key) {
-            *tie = Tie::Cut;
+        if let Some(attachment) = self.attachments.get_mut(&key) {
+            *attachment = LeaseAttachment::Cut;
         }
         let replaced_adds = self.adds.remove(&key);
         if replaced_adds.is_some() && matches!(write, Write::Insert(_)) {

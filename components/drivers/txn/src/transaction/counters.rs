@@ -30,7 +30,11 @@ impl TxnCore {
         // them.
         let work = async {
             self.lock_counters().await?;
-            if self.with_open(|open| open.buffer.ties.is_empty())? { Ok(()) } else { self.settle_ties().await }
+            if self.with_open(|open| open.buffer.attachments.is_empty())? {
+                Ok(())
+            } else {
+                self.settle_attachments().await
+            }
         };
         match select(pin!(work), pin!(self.keep_locks_alive())).await {
             Either::Left((result, _)) => result,

@@ -16,7 +16,7 @@ use types::range::{HexKey, copied};
 use types::{Timestamp, planted};
 
 use super::Transaction;
-use super::buffer::{Tie, Write};
+use super::buffer::{LeaseAttachment, Write};
 use crate::error::Error;
 use crate::lease_records::{
     Countdown, LeaseId, MAX_LEASE_TTL, MIN_LEASE_TTL, Ownership, Records, Reserved, SharedLease,
@@ -46,7 +46,7 @@ impl Transaction {
         let lease = lease.into();
         self.or_fail(async move {
             self.check_leased_key(&key)?;
-            self.tie(key, &value, lease).await
+            self.write_attachment(key, &value, lease).await
         })
     }
 
@@ -77,7 +77,7 @@ impl Transaction {
             self.check_leased_key(&key)?;
             check_ttl(ttl, Duration::from_millis(1))?;
             let lease = self.lease_for(ttl).await?;
-            self.tie(key, &value, lease).await
+            self.write_attachment(key, &value, lease).await
         })
     }
 
@@ -225,10 +225,10 @@ impl Transaction {
         Ok(())
     }
 
-    async fn tie(&self, key: Bytes, value: &[u8], lease: LeaseId) -> Result<(), Error> {
+    async fn write_attachment(&self, key: Bytes, value: &[u8], lease: LeaseId) -> Result<(), Error> {
         // The hash of an empty value is a placeholder. The commit replaces it by the hash of the key's last value.
         self.put_owned(&key, value, Ownership::new(lease, &[])).await?;
-        self.0.with_open(|open| _ = open.buffer.ties.insert(key, Tie::Given))
+        self.0.with_open(|open| _ = open.buffer.attachments.insert(key, LeaseAttachment::Given))
     }
 
     pub(crate) async fn attach(&self, key: &Bytes, value: &[u8], lease: LeaseId) -> Result<(), Error> {

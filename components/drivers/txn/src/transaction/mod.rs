@@ -12,6 +12,7 @@
 //! Invariants: the state's mutex is never held across a request. A transaction leaves the phase `Open` exactly once,
 //! and the code that takes it out of that phase must release or commit its locks.
 
+mod attachments;
 mod buffer;
 mod commit;
 mod counters;
@@ -25,7 +26,6 @@ mod owner;
 mod prewrite;
 mod runs;
 mod state;
-mod ties;
 mod validate;
 
 use std::ops::ControlFlow;

@@ -188,7 +188,7 @@ impl TxnCore {
                 {
                     let mut state = self.state.lock();
                     let has_work = |open: &mut Open| {
-                        open.buffer.first_added(&KeyRange::all()).is_some() || !open.buffer.ties.is_empty()
+                        open.buffer.first_added(&KeyRange::all()).is_some() || !open.buffer.attachments.is_empty()
                     };
                     if !state.open().is_ok_and(has_work) {
                         break state.leave(Phase::Committing);
@@ -213,7 +213,7 @@ impl TxnCore {
 
     async fn end(&self, open: Open) -> Result<Phase, Error> {
         assert!(open.buffer.first_added(&KeyRange::all()).is_none(), "T33: all adds are applied before the prewrites");
-        assert!(open.buffer.ties.is_empty(), "X14: the lease records are updated before the prewrites");
+        assert!(open.buffer.attachments.is_empty(), "X14: the lease records are updated before the prewrites");
         let duplicate = open.buffer.duplicate().map(|key| Error::AlreadyExists { key: key.clone() });
         if let Some(error) = open.check_all_locks().err().or(duplicate) {
             self.release(open);

@@ -8,7 +8,7 @@
 use bytes::Bytes;
 use types::Timestamp;
 
-use super::buffer::{Tie, Write};
+use super::buffer::{LeaseAttachment, Write};
 use super::operations::TxnCore;
 use crate::claims::leased;
 use crate::error::Error;
@@ -16,17 +16,17 @@ use crate::lease_records::{LeaseId, Ownership, Writer};
 use crate::snapshot::Snapshot;
 
 impl TxnCore {
-    pub async fn settle_ties(&self) -> Result<(), Error> {
-        let ties = self.with_open(|open| std::mem::take(&mut open.buffer.ties))?;
+    pub async fn settle_attachments(&self) -> Result<(), Error> {
+        let attachments = self.with_open(|open| std::mem::take(&mut open.buffer.attachments))?;
         let Ok(records) = self.cluster.lease_records() else { return Ok(()) };
         let start_ts = self.start().await?;
         let lease_in = |record: Option<Bytes>| Some(Ownership::decode(&record?)?.lease);
         let mut counters = Vec::new();
-        for (key, tie) in ties {
-            match (tie, self.with_open(|open| open.buffer.get(&records.ownership(&key)))?.map(lease_in)) {
-                (Tie::Stored, None) => counters.push(key),
-                (Tie::Given, Some(Some(lease))) => self.write_records(&key, lease, start_ts)?,
-                (Tie::Cut, Some(Some(lease))) => {
+        for (key, attachment) in attachments {
+            match (attachment, self.with_open(|open| open.buffer.get(&records.ownership(&key)))?.map(lease_in)) {
+                (LeaseAttachment::Stored, None) => counters.push(key),
+                (LeaseAttachment::Given, Some(Some(lease))) => self.write_records(&key, lease, start_ts)?,
+                (LeaseAttachment::Cut, Some(Some(lease))) => {
                     self.write(records.listed(lease, &key), Write::Delete);
                     self.write(records.ownership(&key), Write::Delete);
                 }
