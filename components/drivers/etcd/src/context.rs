@@ -113,7 +113,7 @@ pub struct Context {
 impl Context {
     pub fn new(client: &Client, config: Config, metrics: EtcdMetrics, origin: oneshot::Receiver<i64>) -> Self {
         let client = if config.checks_role { client.only_in_primary() } else { client.with_unique_commits() };
-        let leases = Leases::new(&client, config.cluster, LEASES).with_credit().with_sweep(config.history_period);
+        let leases = Leases::new(&client, config.cluster, LEASES).with_ttl_slack().with_sweep(config.history_period);
         Self {
             config,
             metrics,

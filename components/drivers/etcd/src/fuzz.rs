@@ -145,7 +145,7 @@ impl Fuzzer {
 #[test]
 fn no_command_stops_a_store_or_fails_its_group() {
     let mut writes = [0; 9];
-    let mut on_credit = 0;
+    let mut with_slack = 0;
     for seed in 0..20 {
         let mut fuzzer = Fuzzer(Rng::new(seed));
         let (mvcc, mut tasks) = Mvcc::new(TxnMetrics::new(&Registry::new(), StoreId(1)));
@@ -174,9 +174,9 @@ fn no_command_stops_a_store_or_fails_its_group() {
             for (command, response) in commands.iter().zip(group.responses) {
                 let Some(Outcome::Done(done)) = response.outcome else { continue };
                 writes[command.procedure as usize] += usize::from(done.has_written);
-                on_credit += usize::from(done.commit_ts < now.0);
+                with_slack += usize::from(done.commit_ts < now.0);
             }
         }
     }
-    assert!(writes.iter().all(|count| *count > 5) && on_credit > 5, "{writes:?}, {on_credit}");
+    assert!(writes.iter().all(|count| *count > 5) && with_slack > 5, "{writes:?}, {with_slack}");
 }

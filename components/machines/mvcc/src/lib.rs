@@ -49,7 +49,6 @@
 mod changes;
 mod commands;
 mod context;
-mod credits;
 mod errors;
 mod feed_reads;
 mod gaps;
@@ -80,12 +79,12 @@ mod tenure;
 #[cfg(test)]
 #[expect(clippy::unwrap_used, reason = "tests may")]
 mod tests;
+mod ttl_slacks;
 mod versions;
 mod waiters;
 mod whole_store;
 
 pub use commands::{CommandProgress, LOCKS_ONCE_SOURCE};
-pub use credits::CREDIT;
 pub use errors::turn_into_conflict;
 pub use feed_reads::{MAX_HOLDERS, MAX_PUSHED, change_bytes};
 pub use gaps::GapBounds;
@@ -102,4 +101,5 @@ pub use role::STANDBY;
 pub use state::Mvcc;
 pub use tasks::{Goal, LayerTask, ORACLE_PATIENCE, Outcome, QueuedCommand, Resolve, StoreCall, TaskQueue};
 pub use tenure::Memory;
+pub use ttl_slacks::TTL_SLACK;
 pub use whole_store::last_known_request;

@@ -12,7 +12,6 @@ use layer::Waker;
 use parking_lot::Mutex;
 use types::{KeyRange, Responder, Timestamp, planted};
 
-use crate::credits::Credits;
 use crate::gaps::{GapBounds, Gaps};
 use crate::graph::Graph;
 use crate::lock_table::LockTable;
@@ -21,6 +20,7 @@ use crate::reapers::Reapers;
 use crate::replica::Replica;
 use crate::state::Mvcc;
 use crate::tasks::LayerTask;
+use crate::ttl_slacks::TtlSlacks;
 use crate::waiters::Waiters;
 
 /// The memory of one tenure. It begins empty.
@@ -32,7 +32,7 @@ pub struct Memory {
     pub(crate) locks: LockTable,
     pub(crate) range_locks: RangeLocks,
     /// The leases whose keep-alives this leader answers from memory.
-    pub(crate) credits: Credits,
+    pub(crate) ttl_slacks: TtlSlacks,
     /// Which stores track the expiry of leases, and which of them revokes a lease.
     pub(crate) reapers: Reapers,
     pub(crate) waiters: Waiters,

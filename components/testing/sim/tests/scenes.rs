@@ -463,7 +463,7 @@ scenes! {
     a_fence_stops_all_writers: 0;
     // A commit is acknowledged above the fence (M9).
     a_commit_comes_after_a_switchover: 0;
-    // A standby renews on credit (M8). Its reapers count (M10).
+    // A standby renews with TTL slack (M8). Its reapers count (M10).
     a_lease_outlasts_a_standby: 0;
     // A part of a window counts as consistent, or stays after a failover (M13).
     a_replicator_dies_in_a_window: 0;

@@ -2,7 +2,7 @@
 //! read a lease's remaining time, its keys, and the list of leases.
 //!
 //! Each lease has a *TTL record* (`countdown` in the code, the key `r/id`), which a keep-alive rewrites. With *TTL
-//! slack* (`credit`), that write stores a minute more than the time to live (TTL), and the region leader answers the
+//! slack* (`ttl_slack`), that write stores a minute more than the time to live (TTL), and the region leader answers the
 //! next keep-alives from memory. The *reaper* is the task that revokes expired leases. In a long lease's TTL record it
 //! writes *checkpoints* of the remaining time.
 
@@ -16,7 +16,7 @@ use proto::txn::{RenewalRequest, RenewalResponse};
 use types::range::ReadableKey;
 use types::{ClusterId, KeyRange, Timestamp, planted, successor};
 
-use super::procedure::{Footprint, RENEW, RENEW_ON_CREDIT, decode, encode};
+use super::procedure::{Footprint, RENEW, RENEW_WITH_TTL_SLACK, decode, encode};
 use super::reaper_slot::Counter;
 use crate::claims::{Attachment, claims};
 use crate::client::Client;
@@ -32,7 +32,7 @@ pub struct Leases {
     pub(super) cluster: ClusterId,
     pub(super) records: Arc<Records>,
     /// Whether keep-alives store TTL slack.
-    has_credit: bool,
+    has_ttl_slack: bool,
     /// If set, the reaper also removes outdated entries from the leases' key lists, and rests for this time between two
     /// passes (X19).
     pub(super) sweep_period: Option<Duration>,
@@ -66,14 +66,14 @@ impl Leases {
     pub fn new(client: &Client, cluster: ClusterId, prefix: Bytes) -> Self {
         let records = Arc::new(Records::new(prefix));
         let client = client.with_lease_records(Arc::clone(&records));
-        Self { client, cluster, records, has_credit: false, sweep_period: None }
+        Self { client, cluster, records, has_ttl_slack: false, sweep_period: None }
     }
 
     /// Returns a handle for the same leases, whose keep-alives store TTL slack. The region leader then answers most
     /// keep-alives without a write (X13). After an election or an outage, such a lease may live up to a minute longer.
     #[must_use]
-    pub fn with_credit(self) -> Self {
-        Self { has_credit: true, ..self }
+    pub fn with_ttl_slack(self) -> Self {
+        Self { has_ttl_slack: true, ..self }
     }
 
     /// Returns the client whose transactions can use these leases.
@@ -93,7 +93,7 @@ impl Leases {
     pub fn keep_alive(&self, id: LeaseId) -> BoxFuture<'_, Result<Duration, Error>> {
         Box::pin(async move {
             let footprint = Footprint { keys: vec![self.records.countdown(id)], ranges: Vec::new() };
-            let procedure = if self.has_credit { RENEW_ON_CREDIT } else { RENEW };
+            let procedure = if self.has_ttl_slack { RENEW_WITH_TTL_SLACK } else { RENEW };
             if let Some(done) = self.submit(procedure, encode([id.0]), &footprint).await? {
                 return decode(&done.answer).map(|[ttl_ms]| Duration::from_millis(ttl_ms));
             }
@@ -103,8 +103,13 @@ impl Leases {
         })
     }
 
-    /// Rewrites a lease's TTL record in `txn`, with the whole TTL plus the TTL slack `credit`. Returns the TTL.
-    pub(super) async fn renew_in(&self, txn: &Transaction, id: LeaseId, credit: Duration) -> Result<Duration, Error> {
+    /// Rewrites a lease's TTL record in `txn`, with the whole TTL plus the TTL slack `ttl_slack`. Returns the TTL.
+    pub(super) async fn renew_in(
+        &self,
+        txn: &Transaction,
+        id: LeaseId,
+        ttl_slack: Duration,
+    ) -> Result<Duration, Error> {
         // Read the record first: a blind put would bring a revoked lease back (X9).
         let found = self.countdown(txn, id).await?.filter(|countdown| !countdown.has_ended());
         let start_ts = txn.start().await?;
@@ -112,7 +117,7 @@ impl Leases {
         let ttl = found.ok_or(Error::LeaseEnded { lease: id })?.ttl;
         txn.put(
             self.records.countdown(id),
-            Countdown { left: ttl + credit, ..Countdown::full(ttl, start_ts) }.encode(),
+            Countdown { left: ttl + ttl_slack, ..Countdown::full(ttl, start_ts) }.encode(),
         );
         Ok(ttl)
     }
@@ -153,14 +158,14 @@ impl Leases {
         // or from an outage, and neither counts against the lease.
         let age = now.since(countdown.written).min(countdown.checkpoint_period());
         let mut left = countdown.left.saturating_sub(age);
-        let has_credit = countdown.left > countdown.ttl;
+        let has_ttl_slack = countdown.left > countdown.ttl;
         // After a checkpoint, the record no longer shows whether its keep-alive stored TTL slack. So ask the leader in
         // that case too.
-        if has_credit || self.has_credit && countdown.written != countdown.renewal {
+        if has_ttl_slack || self.has_ttl_slack && countdown.written != countdown.renewal {
             let unwritten = self.unwritten(id, countdown.ttl, Counter::default()).await?;
-            if has_credit || !unwritten.left.is_zero() {
+            if has_ttl_slack || !unwritten.left.is_zero() {
                 let heard = if unwritten.left.is_zero() { unwritten.unknown } else { unwritten.left };
-                left = heard.clamp(left.saturating_sub(mvcc::CREDIT), left);
+                left = heard.clamp(left.saturating_sub(mvcc::TTL_SLACK), left);
             }
         }
         Ok(Some(TimeToLive { granted: countdown.ttl, left }))

@@ -79,9 +79,9 @@ fn after_a_late_answer_a_command_waits_for_the_rest_of_its_time() {
 }
 
 #[test]
-fn a_renewal_on_credit_shares_no_group_with_other_writes() {
+fn a_renewal_with_ttl_slack_shares_no_group_with_other_writes() {
     let (mut world, leases) = world();
-    let lease = world.run(leases.clone().with_credit().grant(60 * SECOND)).unwrap();
+    let lease = world.run(leases.clone().with_ttl_slack().grant(60 * SECOND)).unwrap();
     world.run(lease.keep_alive()).unwrap();
     world.shared.sent.lock().clear();
     let (granted, renewed) = world.run(join(leases.grant_as(LeaseId(1), SECOND), lease.keep_alive()));

@@ -457,10 +457,10 @@ fn mistakes_with_reservations_are_named() {
 }
 
 #[test]
-fn renewals_on_credit_seldom_write_and_the_lease_ends_in_time() {
+fn renewals_with_ttl_slack_seldom_write_and_the_lease_ends_in_time() {
     for ttl in [6 * SECOND, 200 * SECOND] {
         let (mut world, leases) = world();
-        let leases = leases.with_credit();
+        let leases = leases.with_ttl_slack();
         let _reaper = reaper(&world);
         let lease = world.run(leases.grant(ttl)).unwrap();
         put(&mut world, "key", "1", &lease);
@@ -471,7 +471,7 @@ fn renewals_on_credit_seldom_write_and_the_lease_ends_in_time() {
             let txn = begin(&mut world, &leases);
             records.insert(world.run(txn.get(leases.records().countdown(lease.id()))).unwrap());
         }
-        assert_eq!(records.len(), 2, "a credit is open for 50 s");
+        assert_eq!(records.len(), 2, "a TTL slack is open for 50 s");
         world.pass(ttl - SECOND);
         let left = world.run(lease.time_to_live()).unwrap().unwrap().left;
         assert!(left.abs_diff(SECOND) < MOMENT, "{left:?}");
@@ -483,7 +483,7 @@ fn renewals_on_credit_seldom_write_and_the_lease_ends_in_time() {
 #[test]
 fn a_reaper_asks_for_many_leases_at_a_time_and_revokes_fewer() {
     let (mut world, leases) = world();
-    let leases = leases.with_credit();
+    let leases = leases.with_ttl_slack();
     let _reaper = reaper(&world);
     let all: Vec<_> = world.run(join_all((0..900).map(|_| leases.grant(4 * SECOND).map(Result::unwrap))));
     // For each moment, count the reaper's requests about unwritten keep-alives, and the reads of its revokes.

@@ -267,7 +267,7 @@ fn evaluate(context: Context<'_>, request: &Request, progress: &mut CommandProgr
     }
     let rows = &progress.rows;
     let now = context.turn.now();
-    context.memory.credits.note_request(now);
+    context.memory.ttl_slacks.note_request(now);
     Ok(match request {
         Request::Get(request) => read::get(context, request, &rows[0])?.map(Answer::Get),
         Request::BatchGet(request) => read::batch_get(context, request, progress)?.map(Answer::BatchGet),

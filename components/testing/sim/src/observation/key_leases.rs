@@ -26,8 +26,8 @@ pub enum LeaseEvent {
     },
     /// A client begins to revoke a lease.
     Revokes(u64),
-    /// A client renews a lease on credit.
-    UsesCredit(u64),
+    /// A client renews a lease with TTL slack.
+    UsesTtlSlack(u64),
     /// A client has got a lock.
     Holds {
         /// The lock.

@@ -613,19 +613,19 @@ bugs! {
     a_reaper_that_ignores_an_arrival: "reaper-ignores-arrival", "X12", Calm in disks_are_full_under_a_lease,
         "A reaper revokes a lease whose renewals the disks have refused.",
         &[("scene", "LeaseEnded")];
-    a_credit_that_is_not_stored: "credit-not-stored", "X13", Calm in a_leader_changes_under_a_credit,
+    a_ttl_slack_that_is_not_stored: "credit-not-stored", "X13", Calm in a_leader_changes_under_a_credit,
         "A reaper counts a record's time, and the leader has answered renewals beyond it.",
         &[("scene", "LeaseEnded")];
-    a_credit_that_ignores_the_tenure: "credit-ignores-tenure", "X13", Calm in a_leader_changes_under_a_credit,
+    a_ttl_slack_that_ignores_the_tenure: "credit-ignores-tenure", "X13", Calm in a_leader_changes_under_a_credit,
         "A new leader knows of no renewal, and allows the revoke.",
         &[("scene", "LeaseEnded")];
-    a_credit_that_ignores_an_outage: "credit-ignores-outage", "X13", Calm in the_coordinator_is_away_for_a_credit,
+    a_ttl_slack_that_ignores_an_outage: "credit-ignores-outage", "X13", Calm in the_coordinator_is_away_for_a_credit,
         "A lease ends by the time that its leader has counted in an outage.",
         &[("scene", "LeaseEnded")];
-    a_credit_that_stays_open: "credit-stays-open", "X13", Calm in a_credit_races_the_reaper,
+    a_ttl_slack_that_stays_open: "credit-stays-open", "X13", Calm in a_credit_races_the_reaper,
         "A renewal is acknowledged between the leader's answer to a reaper and the revoke.",
         &[("key-leases", "ends early")];
-    a_credit_that_ignores_the_record: "credit-ignores-record", "X13", Calm in a_lease_is_revoked_under_a_credit,
+    a_ttl_slack_that_ignores_the_record: "credit-ignores-record", "X13", Calm in a_lease_is_revoked_under_a_credit,
         "A leader acknowledges the renewal of a revoked lease.",
         &[("scene", "must refuse")];
     an_election_that_unseats_all: "election-unseats-all", "X20", Calm in a_leader_dies_with_its_reaper,
@@ -702,8 +702,8 @@ bugs! {
     a_replicator_without_an_epoch: "replicator-without-epoch", "M8", Calm in a_fence_stops_all_writers,
         "A late write of a replicator lands after the failover.",
         &[("scene", "must refuse a late replicator")];
-    a_credit_in_a_standby: "credit-in-standby", "M8", Calm in a_lease_outlasts_a_standby,
-        "A standby renews a lease on credit, beside the holder at the new primary.",
+    a_ttl_slack_in_a_standby: "credit-in-standby", "M8", Calm in a_lease_outlasts_a_standby,
+        "A standby renews a lease with TTL slack, beside the holder at the new primary.",
         &[("scene", "must refuse a renewal")];
     a_fence_that_leaves_locks: "fence-leaves-locks", "M9", Calm in a_commit_comes_after_a_switchover,
         "A fence leaves prewritten transactions alone, and one commits above it.",

@@ -32,10 +32,10 @@ impl StagedCluster<'_> {
         faults::carry_out(&mut self.simulation.world, fault)
     }
 
-    /// A lease whose record has a credit.
-    fn open_with_credit(&mut self) -> Played<Lease> {
+    /// A lease whose record has TTL slack.
+    fn open_with_ttl_slack(&mut self) -> Played<Lease> {
         let id = self.open_with_lease()?.id();
-        let lease = key_leases(&self.client).with_credit().lease(id);
+        let lease = key_leases(&self.client).with_ttl_slack().lease(id);
         self.renew(&lease).map(|()| lease)
     }
 
@@ -118,7 +118,7 @@ pub(super) fn a_command_races_the_reaper(stage: &mut StagedCluster<'_>) -> Playe
 
 /// Only the old leader knows of the last renewal.
 pub(super) fn a_leader_changes_under_a_credit(stage: &mut StagedCluster<'_>) -> Played {
-    let lease = stage.open_with_credit()?;
+    let lease = stage.open_with_ttl_slack()?;
     stage.pass(TTL - SECOND)?;
     stage.renew(&lease)?;
     stage.lead("a", 2)?;
@@ -128,7 +128,7 @@ pub(super) fn a_leader_changes_under_a_credit(stage: &mut StagedCluster<'_>) -> 
 
 /// The leader's clock passes the last renewal's time while no owner can renew.
 pub(super) fn the_coordinator_is_away_for_a_credit(stage: &mut StagedCluster<'_>) -> Played {
-    let lease = stage.open_with_credit()?;
+    let lease = stage.open_with_ttl_slack()?;
     stage.pass(TTL - SECOND)?;
     stage.renew(&lease)?;
     stage.strike(Fault::Pause { node: stage.simulation.world.home(), lasts: 2 * TTL })?;
@@ -138,7 +138,7 @@ pub(super) fn the_coordinator_is_away_for_a_credit(stage: &mut StagedCluster<'_>
 
 /// A renewal comes when the leader has allowed the revoke, and the reaper waits for its start timestamp.
 pub(super) fn a_credit_races_the_reaper(stage: &mut StagedCluster<'_>) -> Played {
-    let lease = stage.open_with_credit()?;
+    let lease = stage.open_with_ttl_slack()?;
     stage.pass(TTL - SECOND / 2)?;
     // With this, the renewal's start timestamp is in stock, and passes the gate without a question.
     let leases = key_leases(&stage.client);
@@ -151,9 +151,9 @@ pub(super) fn a_credit_races_the_reaper(stage: &mut StagedCluster<'_>) -> Played
     stage.pass(TTL + SECOND)
 }
 
-/// A client revokes a lease whose credit is open.
+/// A client revokes a lease whose TTL slack is open.
 pub(super) fn a_lease_is_revoked_under_a_credit(stage: &mut StagedCluster<'_>) -> Played {
-    let lease = stage.open_with_credit()?;
+    let lease = stage.open_with_ttl_slack()?;
     stage.tell(TxnEvent::Lease(LeaseEvent::Revokes(lease.id().0)));
     let revoked = lease.clone();
     stage.run("a revoke", Box::pin(async move { revoked.revoke().await }))?;

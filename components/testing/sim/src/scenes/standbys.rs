@@ -153,12 +153,12 @@ pub(super) fn a_commit_comes_after_a_switchover(stage: &mut StagedCluster<'_>) -
     })
 }
 
-/// A cluster is fenced for longer than a lease with a credit lives.
+/// A cluster is fenced for longer than a lease with TTL slack lives.
 pub(super) fn a_lease_outlasts_a_standby(stage: &mut StagedCluster<'_>) -> Played {
     stage.simulation.clients.add_key_leases(&stage.simulation.world);
     with_sites(stage, |sites| {
         sites.excuse_leases();
-        let leases = |both: &Both| key_leases(both.client(0)).with_credit();
+        let leases = |both: &Both| key_leases(both.client(0)).with_ttl_slack();
         let id = sites.run("a grant", |both| async move { leases(&both).grant(TTL).await })?.id();
         let renew = move |both: Both| async move { leases(&both).keep_alive(id).await };
         let left = move |both: Both| async move { leases(&both).time_to_live(id).await };

@@ -18,7 +18,7 @@ use bytes::Bytes;
 use layer::BoxFuture;
 use types::{KeyRange, Timestamp};
 
-pub(super) use self::own::{GRANT, RENEW, RENEW_ON_CREDIT, REVOKE, decode, encode};
+pub(super) use self::own::{GRANT, RENEW, RENEW_WITH_TTL_SLACK, REVOKE, decode, encode};
 pub use self::runner::procedures;
 pub(super) use self::submit::Submitted;
 use crate::error::Error;

@@ -21,7 +21,7 @@ pub const GRANT: Procedure = Procedure { number: 1, passes_full_disk: false, run
 pub const RENEW: Procedure = Procedure { number: 2, passes_full_disk: true, run: renew::<false> };
 /// Like `RENEW`, but stores a minute of extra time, the *TTL slack*. The leader then answers the next keep-alives from
 /// memory (X13).
-pub const RENEW_ON_CREDIT: Procedure = Procedure { number: 5, passes_full_disk: true, run: renew::<true> };
+pub const RENEW_WITH_TTL_SLACK: Procedure = Procedure { number: 5, passes_full_disk: true, run: renew::<true> };
 /// Revokes a lease whose keys fit one transaction. The argument is the id. The answer is 1 if the lease was alive, and
 /// otherwise 0.
 pub const REVOKE: Procedure = Procedure { number: 3, passes_full_disk: false, run: revoke };
@@ -57,11 +57,11 @@ fn grant<'a>(_: &'a Leases, txn: &'a Transaction, argument: Bytes) -> Answering<
     })
 }
 
-fn renew<'a, const HAS_CREDIT: bool>(leases: &'a Leases, txn: &'a Transaction, argument: Bytes) -> Answering<'a> {
+fn renew<'a, const HAS_TTL_SLACK: bool>(leases: &'a Leases, txn: &'a Transaction, argument: Bytes) -> Answering<'a> {
     Box::pin(async move {
         let [id] = decode(&argument)?;
-        let credit = if HAS_CREDIT && !planted!("credit-not-stored") { mvcc::CREDIT } else { Duration::ZERO };
-        Ok(encode([leases.renew_in(txn, LeaseId(id), credit).await?.as_millis() as u64]))
+        let ttl_slack = if HAS_TTL_SLACK && !planted!("credit-not-stored") { mvcc::TTL_SLACK } else { Duration::ZERO };
+        Ok(encode([leases.renew_in(txn, LeaseId(id), ttl_slack).await?.as_millis() as u64]))
     })
 }
 

@@ -21,7 +21,7 @@ use types::{
     Timestamp,
 };
 
-use super::{Answering, GRANT, Procedure, RENEW, RENEW_ON_CREDIT, REVOKE};
+use super::{Answering, GRANT, Procedure, RENEW, RENEW_WITH_TTL_SLACK, REVOKE};
 use crate::client::Client;
 use crate::leases::Leases;
 use crate::leases::tickets::TICKET;
@@ -30,7 +30,7 @@ use crate::transaction::{Transaction, TxnOptions};
 
 /// Returns the procedures of leases together with `others`, in the form in which `mvcc` calls them.
 pub fn procedures(others: &[Procedure]) -> Procedures {
-    let known: Arc<[Procedure]> = [&[GRANT, RENEW, RENEW_ON_CREDIT, REVOKE, TICKET], others].concat().into();
+    let known: Arc<[Procedure]> = [&[GRANT, RENEW, RENEW_WITH_TTL_SLACK, REVOKE, TICKET], others].concat().into();
     Box::new(move || {
         let known = Arc::clone(&known);
         let closed = Arc::new(ClosedCluster::default());

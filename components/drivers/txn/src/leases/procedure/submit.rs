@@ -9,7 +9,7 @@ use proto::txn::command_response::Outcome;
 use proto::txn::{CommandRequest, Tickets};
 use types::{RequestError, Timestamp, planted};
 
-use super::{Done, Footprint, Procedure, RENEW, RENEW_ON_CREDIT};
+use super::{Done, Footprint, Procedure, RENEW, RENEW_WITH_TTL_SLACK};
 use crate::cluster::pause_after;
 use crate::command::Tried;
 use crate::error::Error;
@@ -67,8 +67,8 @@ impl Leases {
             keys: footprint.keys.clone(),
             ranges: footprint.ranges.iter().cloned().map(message).collect(),
             passes_full_disk: procedure.passes_full_disk,
-            is_renewal: [RENEW.number, RENEW_ON_CREDIT.number].contains(&procedure.number),
-            has_credit: procedure.number == RENEW_ON_CREDIT.number,
+            is_renewal: [RENEW.number, RENEW_WITH_TTL_SLACK.number].contains(&procedure.number),
+            has_credit: procedure.number == RENEW_WITH_TTL_SLACK.number,
             tickets,
             ..Default::default()
         };

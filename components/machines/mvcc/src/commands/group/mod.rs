@@ -240,7 +240,7 @@ impl Group {
             if command.has_credit
                 && let Some(record) = mutations.first()
             {
-                context.memory.credits.open(&record.key, commit_ts, &answer, context.turn.now());
+                context.memory.ttl_slacks.open(&record.key, commit_ts, &answer, context.turn.now());
             }
             let has_written = !mutations.is_empty();
             context.mvcc.metrics().commits[CommitMode::OnePhase].inc_by(has_written.into());

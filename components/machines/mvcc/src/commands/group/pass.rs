@@ -127,7 +127,7 @@ impl<'a, 'b> Pass<'a, 'b> {
         if self.context.mvcc.role().is_standby() && !(planted!("credit-in-standby") && command.has_credit) {
             return Err(UNFIT);
         }
-        if let Some(done) = self.renew_on_credit(command)? {
+        if let Some(done) = self.renew_with_ttl_slack(command)? {
             return Err(Outcome::Done(done).into());
         }
         // A caller that has lost its answer sends `Retire`, which raises the fence, so that the command cannot run
@@ -163,13 +163,13 @@ impl<'a, 'b> Pass<'a, 'b> {
     /// Answers a keep-alive from memory, if the last written one has stored enough TTL slack (X13). Such a command
     /// needs no timestamp, so it leaves the group in the look. Returns `None` if the command must run as usual. That
     /// includes a lease whose key is locked, because the lock may belong to a committed revoke.
-    fn renew_on_credit(&mut self, command: &CommandRequest) -> Result<Option<Done>, Left> {
+    fn renew_with_ttl_slack(&mut self, command: &CommandRequest) -> Result<Option<Done>, Left> {
         if !command.has_credit {
             return Ok(None);
         }
         let Some(key) = command.keys.first() else { return Ok(None) };
         let Found { lock: None, newest, .. } = self.latched(key)? else { return Ok(None) };
-        let answer = self.context.memory.credits.renew(key, newest, self.context.turn.now());
+        let answer = self.context.memory.ttl_slacks.renew(key, newest, self.context.turn.now());
         Ok(answer.map(|answer| Done { commit_ts: newest.0, answer, has_written: false }))
     }
 

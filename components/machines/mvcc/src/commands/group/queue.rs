@@ -74,19 +74,19 @@ pub(in crate::commands) fn assign_slot(context: Context<'_>, request: &SeatReque
 pub(in crate::commands) fn last_renewal(context: Context<'_>, request: &RenewalRequest) -> RenewalResponse {
     let now = context.turn.now();
     let ttl = Duration::from_millis(request.ttl_ms);
-    let credits = &context.memory.credits;
+    let ttl_slacks = &context.memory.ttl_slacks;
     let arrived = context.mvcc.renewals().left(renewals::name(&request.key), ttl, now);
     // A reaper of an older epoch must wait a whole TTL: the owner may have renewed the lease in another cluster that
     // was the primary meanwhile (M10).
     let is_outdated = request.reaper != 0 && request.epoch < epoch_of_reapers(context);
-    let left = if is_outdated { ttl } else { arrived.max(credits.left(&request.key, ttl, now)) };
+    let left = if is_outdated { ttl } else { arrived.max(ttl_slacks.left(&request.key, ttl, now)) };
     let wants_turn = left.is_zero() && request.reaper != 0;
     let taken =
         if wants_turn { Some(context.memory.reapers.take_turn(&request.key, request.reaper, now)) } else { None };
     let millis = |time: Duration| time.as_nanos().div_ceil(1_000_000) as u64;
     RenewalResponse {
         left_ms: millis(left),
-        known_ms: credits.known(now).as_millis() as u64,
+        known_ms: ttl_slacks.known(now).as_millis() as u64,
         taken_ms: taken.map_or(0, millis),
     }
 }

@@ -30,8 +30,8 @@ pub(super) struct KeyLeases {
     promises: Vec<(Bytes, Instant, Duration)>,
     /// When a client first began to revoke the lease of an `l/id`.
     revokes: BTreeMap<Bytes, Instant>,
-    /// The `l/id` of the leases with a credit. Their leader takes each jump of its clock for time (X13).
-    on_credit: BTreeSet<Bytes>,
+    /// The `l/id` of the leases with TTL slack. Their leader takes each jump of its clock for time (X13).
+    with_slack: BTreeSet<Bytes>,
     jumps: Vec<(Instant, Duration)>,
     /// When a store's clock was ahead, and how far.
     leads: Vec<(Instant, Duration)>,
@@ -50,7 +50,7 @@ impl KeyLeases {
         match event {
             LeaseEvent::Promised { key, called, ttl } => self.promises.push((key.clone(), *called, *ttl)),
             LeaseEvent::Revokes(id) => _ = self.revokes.entry(living(*id)).or_insert(at),
-            LeaseEvent::UsesCredit(id) => _ = self.on_credit.insert(living(*id)),
+            LeaseEvent::UsesTtlSlack(id) => _ = self.with_slack.insert(living(*id)),
             LeaseEvent::Jumped(by) => self.jumps.push((at, *by)),
             LeaseEvent::RunsAhead(by) => self.leads.push((at, *by)),
             LeaseEvent::Holds { name, token } => {
@@ -89,7 +89,7 @@ impl KeyLeases {
             return Err(format!("{key:?} has ended at {ended}, and a renewal from {called} was acknowledged"));
         }
         let jumps = self.jumps.iter().filter(|(at, _)| (began..=ended).contains(at)).map(|(_, by)| *by);
-        let jumped = jumps.filter(|by| *by <= LONGEST_COUNTED_JUMP || self.on_credit.contains(key)).sum();
+        let jumped = jumps.filter(|by| *by <= LONGEST_COUNTED_JUMP || self.with_slack.contains(key)).sum();
         let leads = self.leads.iter().filter(|(at, _)| (called..=ended).contains(at));
         let lead = leads.map(|(_, by)| *by).fold(UNTOLD_LEAD, Duration::max);
         // The clock of a store goes at most a tenth too fast.

@@ -126,11 +126,11 @@ impl Tenant {
         self.put_leased(lease).await?;
         if self.user.one_in(2) { self.put_plain().await } else { self.put_for().await }?;
         let is_revoked = self.user.one_in(2);
-        let on_credit = self.leases.clone().with_credit().lease(lease.id());
-        let has_credit = self.user.one_in(3);
-        let lease = if has_credit { &on_credit } else { lease };
-        if has_credit {
-            self.tell(LeaseEvent::UsesCredit(lease.id().0));
+        let with_slack = self.leases.clone().with_ttl_slack().lease(lease.id());
+        let has_ttl_slack = self.user.one_in(3);
+        let lease = if has_ttl_slack { &with_slack } else { lease };
+        if has_ttl_slack {
+            self.tell(LeaseEvent::UsesTtlSlack(lease.id().0));
             for _ in 0..self.user.within(1, 4) {
                 self.user.rest(ttl / 2).await;
                 self.renew(lease).await?;

@@ -1,6 +1,6 @@
 //! Lease keep-alives that a region leader answers from memory (X13).
 //!
-//! A written keep-alive stores the lease's time to live (TTL) plus 60 s of *TTL slack* (`credit` in the code) in the
+//! A written keep-alive stores the lease's time to live (TTL) plus 60 s of *TTL slack* (`ttl_slack` in the code) in the
 //! lease's TTL record. For the next 50 s the slack is *open*: the leader answers further keep-alives without a write,
 //! and only keeps a *note* of the last one. If the leader dies with its notes, the stored time still covers them, so no
 //! lease ends early.
@@ -18,7 +18,7 @@ use types::range::copied;
 use types::{Instant, Timestamp, planted};
 
 /// The TTL slack: the time that a written keep-alive stores in addition to its lease's time to live.
-pub const CREDIT: Duration = Duration::from_secs(60);
+pub const TTL_SLACK: Duration = Duration::from_secs(60);
 /// For how long after the write the leader answers keep-alives from memory. The rest of the slack is a margin for
 /// unequal clocks.
 const OPEN_FOR: Duration = Duration::from_secs(50);
@@ -31,7 +31,7 @@ const MAX_NOTES: usize = 256 << 10;
 const MAX_NOTE_BYTES: usize = 64;
 
 #[derive(Default)]
-pub(crate) struct Credits {
+pub(crate) struct TtlSlacks {
     /// When the tenure's first request arrived. No earlier tenure has answered a keep-alive that was sent after this
     /// moment.
     began: OnceLock<Instant>,
@@ -55,7 +55,7 @@ struct Note {
     renewed_at: Instant,
 }
 
-impl Credits {
+impl TtlSlacks {
     pub(crate) fn note_request(&self, now: Instant) {
         self.began.get_or_init(|| now);
     }
@@ -67,7 +67,7 @@ impl Credits {
         let Ok(ttl_ms) = answer[..].try_into().map(u64::from_be_bytes) else { return };
         let Notes { by_key, next_sweep } = &mut *self.notes.lock();
         if now >= *next_sweep {
-            *next_sweep = now + CREDIT;
+            *next_sweep = now + TTL_SLACK;
             by_key.retain(|_, note| now.since(note.renewed_at) < MEMORY.min(Duration::from_millis(note.ttl_ms)));
         }
         if (by_key.len() < MAX_NOTES || by_key.contains_key(key)) && key.len() <= MAX_NOTE_BYTES {
@@ -113,17 +113,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_late_question_closes_a_credit_and_keeps_its_renewals() {
+    fn a_late_question_closes_a_ttl_slack_and_keeps_its_renewals() {
         let seconds = Duration::from_secs;
         let at = |second| Instant::ORIGIN + seconds(second);
-        let credits = Credits::default();
+        let ttl_slacks = TtlSlacks::default();
         let answer = copied(10_000u64.to_be_bytes());
-        credits.open(&"key".into(), Timestamp(7), &answer, at(0));
-        assert_eq!(credits.renew(b"key", Timestamp(7), at(3)), Some(answer.clone()));
-        assert_eq!(credits.left(b"key", seconds(2), at(5)), Duration::ZERO);
-        assert_eq!(credits.renew(b"key", Timestamp(7), at(6)), None);
-        assert_eq!(credits.left(b"key", seconds(10), at(10)), seconds(3));
-        credits.open(&"other".into(), Timestamp(8), &answer, at(60));
-        assert_eq!(credits.notes.lock().by_key.len(), 1);
+        ttl_slacks.open(&"key".into(), Timestamp(7), &answer, at(0));
+        assert_eq!(ttl_slacks.renew(b"key", Timestamp(7), at(3)), Some(answer.clone()));
+        assert_eq!(ttl_slacks.left(b"key", seconds(2), at(5)), Duration::ZERO);
+        assert_eq!(ttl_slacks.renew(b"key", Timestamp(7), at(6)), None);
+        assert_eq!(ttl_slacks.left(b"key", seconds(10), at(10)), seconds(3));
+        ttl_slacks.open(&"other".into(), Timestamp(8), &answer, at(60));
+        assert_eq!(ttl_slacks.notes.lock().by_key.len(), 1);
     }
 }
