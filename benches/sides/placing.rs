@@ -13,7 +13,7 @@ use super::service::Service;
 use crate::harness::wait;
 
 /// Only a hang takes so long.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// The first key of a region, and the places of its three stores. The first store leads.
@@ -24,7 +24,7 @@ pub type Place = (Bytes, [usize; 3]);
 /// # Errors
 /// When the cluster refuses, or a region does not arrive.
 pub fn place(service: &Service, regions: &[Place], runtime: &Runtime) -> Result<(), String> {
-    let admin = AdminClient::new(service.endpoints().to_vec(), PATIENCE);
+    let admin = AdminClient::new(service.endpoints().to_vec(), TIMEOUT);
     let stores = regions.iter().flat_map(|(_, stores)| stores).max().map_or(0, |last| last + 1);
     let mut ids = Vec::new();
     settle("all stores to join", runtime, async || {
@@ -76,7 +76,7 @@ pub fn place(service: &Service, regions: &[Place], runtime: &Runtime) -> Result<
 /// Repeats a step until it gives `true`.
 fn settle(what: &str, runtime: &Runtime, mut step: impl AsyncFnMut() -> Result<bool, AskError>) -> Result<(), String> {
     let mut last = Ok(false);
-    let waited = wait::until(what, PATIENCE, || {
+    let waited = wait::until(what, TIMEOUT, || {
         wait::pause(PAUSE);
         last = runtime.block_on(step());
         matches!(last, Ok(true))

@@ -19,7 +19,7 @@ pub const MAX_REGIONS: u64 = 100;
 /// The most regions that are counted. The largest run fills a quarter of them.
 const MAX_LISTED: u32 = 10_000;
 /// The longest wait for the moves, and for the next merge.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// The cluster that holds the keys.
@@ -54,7 +54,7 @@ impl Regions {
         let inner = (1..count).map(|region| self.stored(bench.key(keys * region / count)));
         let borders: Vec<Bytes> = [start.clone()].into_iter().chain(inner).chain([end.clone()]).collect();
         self.admin.split(&borders).await.map_err(text)?;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let mut unmoved: Option<Value> = None;
         while !stops() {
             let routes = self.list(start.clone(), end.clone()).await?;
@@ -78,7 +78,7 @@ impl Regions {
                 }
             };
             if Instant::now() > deadline {
-                return Err(format!("waited {} s for {waits_for}; see `raftyard ctl health`", PATIENCE.as_secs()));
+                return Err(format!("waited {} s for {waits_for}; see `raftyard ctl health`", TIMEOUT.as_secs()));
             }
             tokio::time::sleep(PAUSE).await;
         }
@@ -99,7 +99,7 @@ impl Regions {
             }
             if routes.len() < fewest {
                 (fewest, since) = (routes.len(), Instant::now());
-            } else if since.elapsed() > PATIENCE {
+            } else if since.elapsed() > TIMEOUT {
                 return Err(obstacle);
             }
             // A source moves to the stores of its target. So the region behind the run, which may have data, goes last.

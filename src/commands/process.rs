@@ -28,7 +28,7 @@ const FAILURE_LOOK: Duration = Duration::from_millis(100);
 const GREETING_PAUSE: Duration = Duration::from_millis(300);
 
 /// A node that has not caught up after this time greets all the same: it may wait for other stores.
-const GREETING_PATIENCE: Duration = Duration::from_secs(10);
+const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What the process needs to know of its node.
 pub struct Observed<N> {
@@ -124,7 +124,7 @@ fn run_started<N: Send + 'static>(
 }
 
 async fn greet<N>(node: &N, observed: &Observed<N>) -> Infallible {
-    poll(GREETING_PATIENCE, async || (observed.has_caught_up)(node), |has_caught_up| *has_caught_up).await;
+    poll(GREETING_TIMEOUT, async || (observed.has_caught_up)(node), |has_caught_up| *has_caught_up).await;
     sleep(GREETING_PAUSE).await;
     greeting::print(&(observed.greeting)(node, &observed.config));
     pending().await

@@ -42,7 +42,7 @@ const HOLD_PAUSE: Duration = Duration::from_secs(2);
 /// The time between two reads that keep the history.
 const HISTORY_PAUSE: Duration = Duration::from_secs(1);
 /// How long a watch stands still before the command says why.
-const PATIENCE: Duration = Duration::from_secs(2);
+const STALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often an open cluster is asked for its kind.
 const KIND_PAUSE: Duration = Duration::from_millis(200);
 /// After a signal, a command that is blocked by its output ends after this time, with this status.
@@ -277,7 +277,7 @@ impl Trouble {
     /// Gives for how long the watch has stood still.
     fn note(&mut self, reason: &str) -> Duration {
         let waited = self.since.get_or_insert_with(Instant::now).elapsed();
-        if waited >= PATIENCE && !self.is_told {
+        if waited >= STALL_TIMEOUT && !self.is_told {
             eprintln!("waiting: {}", printable(reason));
             self.is_told = true;
         }

@@ -43,7 +43,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 const ANNOUNCEMENT_PAUSE: Duration = Duration::from_secs(5);
 /// After this time, a serializable read of one key stops waiting for a quorum, and returns the local value of any age.
 /// The time is long enough for a replica that only lags to ask its leader.
-const QUORUM_PATIENCE: Duration = Duration::from_secs(2);
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
 /// The health report names a problem when the watches have made no progress for this time.
 const MAX_WATCH_DELAY: Duration = Duration::from_secs(15);
 
@@ -199,7 +199,7 @@ impl Front {
         });
         if is_local && request.range_end.is_empty() && self.context.is_ready() {
             let host = self.context.host();
-            if let Some(result) = host.before(host.now() + QUORUM_PATIENCE, &mut current).await {
+            if let Some(result) = host.before(host.now() + QUORUM_TIMEOUT, &mut current).await {
                 return result;
             }
             let key = records::stored_key(&request.key);

@@ -221,7 +221,7 @@ fn a_full_queue_is_busy_and_room_returns() {
 }
 
 #[test]
-fn a_read_ends_with_the_patience_of_whoever_asked() {
+fn a_read_ends_with_the_timeout_of_whoever_asked() {
     let (mut cluster, leader) = held(config());
     let deadline = Some(cluster.handle(leader).now() + SECOND);
     let (short, long) = (ask(&mut cluster, get("key0050"), deadline), ask(&mut cluster, scan(1000), deadline));

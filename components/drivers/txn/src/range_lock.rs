@@ -32,7 +32,7 @@ const LIFT_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_FAILED_RENEWALS: usize = 2;
 /// How long the owner waits for the pessimistic locks in its ranges to go. Their holders may keep them for long, and
 /// the range lock blocks all other writers meanwhile.
-const PESSIMISTIC_PATIENCE: Duration = Duration::from_secs(1);
+const PESSIMISTIC_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Which writers a range lock keeps out.
 #[derive(Clone, Copy, PartialEq)]
@@ -121,8 +121,8 @@ impl RangeLock {
             if response.ahead > 0 && now >= deadline {
                 return Err(Error::Conflict { key: from.start.clone() });
             } else if response.ahead == 0 {
-                let is_patient = now < *stands_since.get_or_insert(now) + PESSIMISTIC_PATIENCE;
-                response.locks.retain(|lock| is_patient || !is_pessimistic(lock));
+                let is_within_timeout = now < *stands_since.get_or_insert(now) + PESSIMISTIC_LOCK_TIMEOUT;
+                response.locks.retain(|lock| is_within_timeout || !is_pessimistic(lock));
                 if response.locks.is_empty() {
                     return Ok(beyond);
                 }

@@ -99,7 +99,7 @@ pub use range_locks::MAX_LOCKED_RANGES;
 pub use reapers::REAPER_SILENCE;
 pub use role::STANDBY;
 pub use state::Mvcc;
-pub use tasks::{Goal, LayerTask, ORACLE_PATIENCE, Outcome, QueuedCommand, Resolve, StoreCall, TaskQueue};
+pub use tasks::{GROUP_ORACLE_TIMEOUT, Goal, LayerTask, Outcome, QueuedCommand, Resolve, StoreCall, TaskQueue};
 pub use tenure::Memory;
 pub use ttl_slacks::TTL_SLACK;
 pub use whole_store::last_known_request;

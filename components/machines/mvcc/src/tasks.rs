@@ -37,7 +37,7 @@ pub enum LayerTask {
         count: u32,
         /// All timestamps must lie above this one.
         above: Timestamp,
-        /// Receives the last of the timestamps, within [`ORACLE_PATIENCE`].
+        /// Receives the last of the timestamps, within [`GROUP_ORACLE_TIMEOUT`].
         responder: Responder<Option<Timestamp>>,
     },
     /// Serve `News` or `Poll`, the requests that a watch sends to a whole store (W11).
@@ -64,7 +64,7 @@ pub enum LayerTask {
 }
 
 /// How long a group waits for its commit timestamps from the TSO. It keeps its latches meanwhile.
-pub const ORACLE_PATIENCE: Duration = Duration::from_secs(1);
+pub const GROUP_ORACLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A command that waits for its group, with the way back to its caller.
 #[derive(Debug)]

@@ -37,7 +37,7 @@ impl From<&RequestError> for Miss {
     }
 }
 
-/// Who sends the request. Callers differ in their patience with full disks.
+/// Who sends the request. Callers differ in their timeouts for full disks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Caller {
     /// A layer stops at once: its transaction has locks, which may stop the deletes that make space.
@@ -54,7 +54,7 @@ impl Caller {
         if self == Self::RawClient { timeout / 10 } else { LAST_TRY.min(timeout / 4) }
     }
 
-    fn full_disk_patience(self) -> Duration {
+    fn full_disk_timeout(self) -> Duration {
         match self {
             Self::Layer => Duration::ZERO,
             Self::Member => Duration::from_secs(3),
@@ -96,7 +96,7 @@ impl Tries {
         let pause = match miss {
             Miss::Final => return Next::Stop,
             Miss::Unknown if !self.is_repeatable => return Next::Stop,
-            Miss::DiskFull if self.timeout.saturating_sub(left) >= self.caller.full_disk_patience() => {
+            Miss::DiskFull if self.timeout.saturating_sub(left) >= self.caller.full_disk_timeout() => {
                 return Next::Stop;
             }
             // Stores that name each other would be asked without end.

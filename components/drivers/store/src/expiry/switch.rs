@@ -16,7 +16,7 @@ use crate::error::StoreError;
 
 /// For so long a TTL gets "busy" because of one missing store, and only then the store's name. The store may just have
 /// started.
-const PATIENCE: Duration = Duration::from_secs(2);
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Gives the stores of the cluster that were not removed; `None` while they are not known. Must not block.
 pub type Census = Box<dyn Fn() -> Option<BTreeSet<StoreId>> + Send + Sync>;
@@ -101,7 +101,7 @@ impl Switch {
         let cause = match self.state() {
             TtlState::On => return Ok(()),
             TtlState::Off | TtlState::LeftOut => format!("store {} runs without the setting", self.env.ident.store),
-            TtlState::Waits(missing) if self.refused_for(missing) < PATIENCE => {
+            TtlState::Waits(missing) if self.refused_for(missing) < REFUSAL_TIMEOUT => {
                 return Err(RequestError::ServerIsBusy { reason: "the store waits for the others to turn TTL on" });
             }
             TtlState::Waits(Some(store)) => format!("store {store} is down, or runs without the setting"),

@@ -71,7 +71,7 @@ impl Observer {
     pub fn changed(&mut self) -> TxnOperation<'_, Option<Leader>> {
         let changed = async move {
             loop {
-                let leader = self.queue.patiently(self.look()).await?.flatten();
+                let leader = self.queue.try_or_back_off(self.look()).await?.flatten();
                 if let Some(leader) = leader {
                     self.told = Some(leader.clone());
                     return Ok(leader);

@@ -81,7 +81,7 @@ impl Lock {
                 }
                 // The waiter was paused or cut off for longer than its lease, and has lost its place. It joins the
                 // queue again, at the end.
-                waiter = queue.patiently(Self::join(queue, value, ttl, false)).await?.flatten();
+                waiter = queue.try_or_back_off(Self::join(queue, value, ttl, false)).await?.flatten();
             }
         })
     }
@@ -127,7 +127,7 @@ impl Lock {
             // After an outage, the last confirmed keep-alive may be too old. Confirm the lease first, or the caller
             // would get a lock that already reports its loss.
             while self.loss().is_some() {
-                self.queue.patiently(self.keeper.confirm()).await?;
+                self.queue.try_or_back_off(self.keeper.confirm()).await?;
             }
             Ok(())
         };

@@ -113,7 +113,7 @@ impl Queue {
             }
         };
         loop {
-            let is_first = self.patiently(look()).await?;
+            let is_first = self.try_or_back_off(look()).await?;
             if is_first == Some(true) {
                 return Ok(());
             }
@@ -135,7 +135,7 @@ impl Queue {
     }
 
     /// Runs one try of `work`, and returns its result. After an error that a retry may mend, pauses and returns `None`.
-    pub async fn patiently<T>(&self, work: impl Future<Output = Result<T, Error>>) -> Result<Option<T>, Error> {
+    pub async fn try_or_back_off<T>(&self, work: impl Future<Output = Result<T, Error>>) -> Result<Option<T>, Error> {
         match work.await {
             Err(error) if !error.is_final() => {
                 self.leases.client.host().sleep(PAUSE).await;

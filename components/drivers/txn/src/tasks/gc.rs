@@ -116,12 +116,12 @@ pub async fn gc_now(cluster: &ClusterSession, range: &KeyRange) -> Result<(), Er
 }
 
 /// Like `gc_now`, but repeats the pass while a leader knows only a safe point below `safe_point`. After the timeout
-/// `patience`, the safe point that the leader knows is enough.
+/// `timeout`, the safe point that the leader knows is enough.
 pub async fn gc_at(
     cluster: &ClusterSession,
     range: &KeyRange,
     safe_point: Timestamp,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<(), Error> {
     const TRIES: u32 = 20;
     for _ in 0..TRIES {
@@ -129,7 +129,7 @@ pub async fn gc_at(
         if history.is_some() {
             return Ok(());
         }
-        cluster.host().sleep(patience / TRIES).await;
+        cluster.host().sleep(timeout / TRIES).await;
     }
     gc_now(cluster, range).await
 }

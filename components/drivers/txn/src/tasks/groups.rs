@@ -26,7 +26,7 @@ const RANGE_BYTES: usize = 4 << 10;
 const MAX_QUEUED: usize = 16 << 10;
 /// The next wave starts when the last one has ended, or after this timeout. So one slow region does not delay the
 /// others for long.
-const WAVE_PATIENCE: Duration = Duration::from_millis(5);
+const WAVE_TIMEOUT: Duration = Duration::from_millis(5);
 /// The longest timeout of a command, and the timeout of a command that names none.
 const LONGEST_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -160,7 +160,7 @@ impl Groups {
                 ended
             });
             let has_next = || self.state.lock().queues.values().any(|queue| !queue.has_group);
-            self.overtake.wait(host, host.now() + WAVE_PATIENCE, join_all(ends), has_next).await;
+            self.overtake.wait(host, host.now() + WAVE_TIMEOUT, join_all(ends), has_next).await;
         }
     }
 

@@ -108,16 +108,16 @@ impl JournalTasks {
         let mut poll = Poll::new(request, room, visit)?;
         let closed = self.closing_timestamp(wanted).await?;
         planted!("close-ahead-of-oracle", closed = closed.plus(Duration::from_millis(100)));
-        let patience = host.now() + MAX_HELD_WAIT;
+        let wait_deadline = host.now() + MAX_HELD_WAIT;
         loop {
-            poll = match self.mvcc.poll(poll, closed, host.now() < patience).await.map_err(|_| STOPPED)? {
+            poll = match self.mvcc.poll(poll, closed, host.now() < wait_deadline).await.map_err(|_| STOPPED)? {
                 Polled::Answer(answer) => return answer,
                 Polled::NeedsSafePoints(poll) => {
                     self.mvcc.learn(self.cluster.oracle().safe_points(self.deadline()).await?);
                     poll
                 }
                 Polled::Held(poll, changes) => {
-                    host.before(patience, join_all(changes)).await;
+                    host.before(wait_deadline, join_all(changes)).await;
                     poll
                 }
             };

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::channel::oneshot;
 use futures::future::try_join;
-use mvcc::{Goal, LayerTask, ORACLE_PATIENCE, Outcome, Resolve, StoreCall, TaskQueue};
+use mvcc::{GROUP_ORACLE_TIMEOUT, Goal, LayerTask, Outcome, Resolve, StoreCall, TaskQueue};
 use parking_lot::Mutex;
 use proto::deadlock::WaitForEntry;
 use proto::txn::{DetectRequest, PollRequest};
@@ -77,7 +77,7 @@ pub(super) async fn run(cluster: ClusterSession, journal: JournalTasks, groups: 
             // wait, and the store bounds its waiting requests.
             LayerTask::Timestamps { count, above, responder } => {
                 let oracle = Arc::clone(cluster.oracle());
-                let deadline = host.now() + ORACLE_PATIENCE;
+                let deadline = host.now() + GROUP_ORACLE_TIMEOUT;
                 host.spawn(async move { responder.respond(oracle.fitting(count, above, deadline).await.ok()) });
             }
             LayerTask::Resolve(request, responder) => {

@@ -26,7 +26,7 @@ use crate::resolver::{Cleared, clear_regions, transaction_of};
 
 /// A lock is resolved or pushed when it keeps the resolved ts this far behind the present. The attempt is repeated at
 /// the same interval.
-const PATIENCE: Duration = Duration::from_millis(250);
+const RESOLVE_BACKOFF: Duration = Duration::from_millis(250);
 /// A push uses a timestamp that is this old. A primary lock is then pushed at most once in this time, however many
 /// watches push it. With the present timestamp, many watches could starve the commit.
 const PUSH_AGE: Duration = Duration::from_millis(200);
@@ -168,5 +168,5 @@ impl Locks {
 
 fn is_due(lock: &LockInfo, running: Option<&Running>, now: Timestamp, moment: Instant) -> bool {
     let holds_at = lock.lock_version.max(lock.min_commit_ts).max(running.map_or(0, |it| it.min_commit_ts));
-    now.since(Timestamp(holds_at)) >= PATIENCE && running.is_none_or(|it| moment >= it.asked + PATIENCE)
+    now.since(Timestamp(holds_at)) >= RESOLVE_BACKOFF && running.is_none_or(|it| moment >= it.asked + RESOLVE_BACKOFF)
 }

@@ -27,9 +27,9 @@ use super::stores::{Flying, Stores};
 use crate::error::WatchError;
 use crate::ranges::from_messages;
 
-/// The bounds of the [timeout](Polls::patience) for the polls of a round.
-const MIN_PATIENCE: Duration = Duration::from_millis(50);
-const MAX_PATIENCE: Duration = Duration::from_millis(500);
+/// The bounds of the [timeout](Polls::poll_timeout) for the polls of a round.
+const MIN_POLL_TIMEOUT: Duration = Duration::from_millis(50);
+const MAX_POLL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Runs the rounds of one watch, and keeps what one round learns for the next.
 pub(super) struct Polls {
@@ -94,14 +94,14 @@ impl Polls {
     /// Returns how long a round waits for the polls before it reads from the regions. After that, the round polls again
     /// at this interval. The timeout adapts to the usual latency, because a fixed one would send extra requests to
     /// exactly those stores that are slow or distant (W23).
-    fn patience(&self) -> Duration {
-        (2 * self.usual).clamp(MIN_PATIENCE, MAX_PATIENCE)
+    fn poll_timeout(&self) -> Duration {
+        (2 * self.usual).clamp(MIN_POLL_TIMEOUT, MAX_POLL_TIMEOUT)
     }
 
     /// Adds a sample to the average time of polls. `since` is the earliest moment at which the polls could have
     /// answered.
     fn note_time(&mut self, since: Instant) {
-        self.usual = (3 * self.usual + self.host.now().since(since).min(MAX_PATIENCE)) / 4;
+        self.usual = (3 * self.usual + self.host.now().since(since).min(MAX_POLL_TIMEOUT)) / 4;
     }
 
     fn request(&self, from: &Point, pushed: Vec<Pushed>) -> PollRequest {
@@ -130,7 +130,7 @@ impl Polls {
         {
             let mut poll = self.stores.poll(store, &PollRequest { wait_ms, ..self.request(from, pushed) });
             self.stores.begin_wait(until);
-            let poll = match self.host.before(until + self.patience(), &mut poll).await {
+            let poll = match self.host.before(until + self.poll_timeout(), &mut poll).await {
                 // The poll is late. The next round continues to wait for it, and reads from the regions if the store
                 // hangs.
                 None => Some(poll),
@@ -171,7 +171,7 @@ impl Polls {
         let host = self.host.clone();
         let began = host.now();
         let has_waited = !polling.asked.is_empty();
-        let is_spanned = host.before(began + self.patience(), self.poll_twice(&mut polling)).await.transpose()?;
+        let is_spanned = host.before(began + self.poll_timeout(), self.poll_twice(&mut polling)).await.transpose()?;
         let filled = if is_spanned == Some(true) { None } else { self.fill(pages, &mut polling).await? };
         // Polls that have timed out count with the duration of the round so far, so that the timeout grows. A poll that
         // has waited for news and then answered says nothing about the latency.
@@ -233,7 +233,7 @@ impl Polls {
     async fn poll_on(&mut self, polling: &mut Polling) -> Result<(), WatchError> {
         let host = self.host.clone();
         while !polling.is_behind && !self.stores.is_blind() {
-            let next = host.now() + self.patience();
+            let next = host.now() + self.poll_timeout();
             let is_spanned = host.before(next, self.receive(polling)).await.transpose()?;
             if is_spanned == Some(true) {
                 return Ok(());

@@ -342,15 +342,15 @@ async fn data_that_cannot_be_read_is_no_data() {
 
 /// "Busy" would be final for some clients.
 #[tokio::test]
-async fn a_scan_ends_with_its_client_s_patience_and_sends_it_on() {
+async fn a_scan_ends_with_its_client_s_timeout_and_sends_it_on() {
     let store = TestStore::start(&[]).await;
     let mut client = store.client().await;
     let pairs = (0..100).map(|number| KvPair { key: b(&format!("{number:03}")), value: b("v"), ..Default::default() });
     let put = RawBatchPutRequest { context: store.context("0"), pairs: pairs.collect(), ..Default::default() };
     assert_eq!(client.raw_batch_put(put).await.unwrap().into_inner(), RawBatchPutResponse::default());
 
-    let patience_ms = 20;
-    let context = store.context("0").map(|context| Context { max_execution_duration_ms: patience_ms, ..context });
+    let timeout_ms = 20;
+    let context = store.context("0").map(|context| Context { max_execution_duration_ms: timeout_ms, ..context });
     // A backward scan begins on a worker (V8), so its stall leaves this thread free.
     let request = RawScanRequest { context, limit: 100, reverse: true, ..Default::default() };
     let (stall, release) = store.stall(FaultPoint::StateRead);
@@ -358,7 +358,7 @@ async fn a_scan_ends_with_its_client_s_patience_and_sends_it_on() {
     let mut scan = tokio::spawn(async move { reader.raw_scan(request).await.unwrap().into_inner() });
     let answer = tokio::select! {
         () = stall => {
-            let late = store.handle.now() + Duration::from_millis(patience_ms);
+            let late = store.handle.now() + Duration::from_millis(timeout_ms);
             eventually("the deadline has passed", || store.handle.now() >= late).await;
             drop(release);
             scan.await.unwrap()

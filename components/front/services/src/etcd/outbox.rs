@@ -187,8 +187,8 @@ impl Outbox {
     }
 
     fn is_overdue(&self, since: Instant) -> bool {
-        let patience = STALL_TIMEOUT.checked_div(self.waiting.load(Ordering::Relaxed) as u32);
-        patience.is_some_and(|patience| since.elapsed() >= patience.max(LOOK_INTERVAL))
+        let stall_timeout = STALL_TIMEOUT.checked_div(self.waiting.load(Ordering::Relaxed) as u32);
+        stall_timeout.is_some_and(|stall_timeout| since.elapsed() >= stall_timeout.max(LOOK_INTERVAL))
     }
 
     /// Returns the permits for this many bytes. A revision that is larger than the whole memory gets all of it.

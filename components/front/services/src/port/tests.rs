@@ -30,7 +30,7 @@ const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
 const ACK: u8 = 1;
 const CANCEL: u32 = 8;
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The shortcut takes the first two paths, and the router takes the third. `LONG` asks for a task of its own.
 const SHORT: &str = "/short";
@@ -122,7 +122,7 @@ impl Scene {
     }
 
     async fn next_begun(&mut self) -> Begun {
-        timeout(PATIENCE, self.begun.recv()).await.unwrap().unwrap()
+        timeout(TIMEOUT, self.begun.recv()).await.unwrap().unwrap()
     }
 
     /// Sends frames, and waits until the port has read them all. Returns the frames that have come meanwhile.
@@ -136,7 +136,7 @@ impl Scene {
         let mut frames = Vec::new();
         loop {
             let mut head = [0; 9];
-            timeout(PATIENCE, self.client.read_exact(&mut head)).await.unwrap().unwrap();
+            timeout(TIMEOUT, self.client.read_exact(&mut head)).await.unwrap().unwrap();
             let mut content = vec![0; u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize];
             self.client.read_exact(&mut content).await.unwrap();
             assert!(kind == GOAWAY || head[3] != GOAWAY, "{}", String::from_utf8_lossy(&content));
@@ -150,7 +150,7 @@ impl Scene {
 }
 
 async fn ends(mut call: Begun) {
-    timeout(PATIENCE, call.finish.cancellation()).await.expect("the call still runs");
+    timeout(TIMEOUT, call.finish.cancellation()).await.expect("the call still runs");
 }
 
 #[tokio::test]
@@ -221,7 +221,7 @@ async fn a_stop_waits_for_the_calls_that_are_under_way() {
         drop(running);
         scene.expect(HEADERS, 1).await;
         drop(scene.client);
-        timeout(PATIENCE, scene.serving).await.unwrap().unwrap().unwrap();
+        timeout(TIMEOUT, scene.serving).await.unwrap().unwrap().unwrap();
     }
 }
 
@@ -266,7 +266,7 @@ async fn a_burst_of_small_frames_waits_for_its_call_and_gets_no_window_meanwhile
         let rest = tokio::spawn(parts.fold(0, async |bytes, part| bytes + part.unwrap().len()));
         scene.send(&frame(DATA, 0, 1, b"x").repeat(5000)).await;
         scene.send(&frame(DATA, END_STREAM, 1, &[])).await;
-        assert_eq!(timeout(PATIENCE, rest).await.unwrap().unwrap(), 5000);
+        assert_eq!(timeout(TIMEOUT, rest).await.unwrap().unwrap(), 5000);
     }
 }
 

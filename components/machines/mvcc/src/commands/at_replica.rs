@@ -22,7 +22,7 @@ use crate::state::Mvcc;
 
 /// The longest time that a read waits for the leader and the TSO. After that it gets `NotLeader`, and the client asks
 /// the leader.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// The most waits of one read. It usually waits for two answers: that to a request which was in flight already, and
 /// that to its own request. This happens once for the closed timestamp, and once for the safe points.
 const MOST_WAITS: u8 = 6;
@@ -128,7 +128,7 @@ impl ReplicaRead {
 
     fn wait(&mut self, here: AtReplica<'_>, ask: impl FnOnce(Waker)) -> Result<Step<Answer>, ReadError> {
         let now = here.turn.now();
-        let end = *self.gives_up_at.get_or_insert(now + PATIENCE);
+        let end = *self.gives_up_at.get_or_insert(now + TIMEOUT);
         if now >= end || self.waits == MOST_WAITS {
             return Err(here.refuse());
         }

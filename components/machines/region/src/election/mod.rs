@@ -9,7 +9,7 @@
 //! whole backlog. So a peer with a backlog lets others campaign. If a leader transfers the leadership to it, it waits
 //! until the backlog is short, or until the transfer is too old. A leader can avoid that wait by a `pre_transfer`.
 
-mod patience;
+mod backoff;
 mod pre_transfer;
 mod restraint;
 mod timeouts;
@@ -18,7 +18,7 @@ mod transfer;
 use raft::StateRole;
 use types::{PeerId, Term, planted};
 
-use self::patience::Patience;
+use self::backoff::ElectionBackoff;
 pub(crate) use self::pre_transfer::PreTransfer;
 use self::restraint::Restraint;
 use self::timeouts::ElectionTimeouts;
@@ -32,7 +32,7 @@ use crate::core::Core;
 pub(crate) struct Election {
     timeouts: ElectionTimeouts,
     restraint: Restraint,
-    patience: Patience,
+    backoff: ElectionBackoff,
     /// A transfer that this peer began as leader.
     transfer: Option<Transfer>,
     /// A transfer to this peer, while it waits for apply.
@@ -48,7 +48,7 @@ impl Election {
                 restored.may_have_voted,
                 core.config().election_ticks,
             ),
-            patience: Patience::default(),
+            backoff: ElectionBackoff::default(),
             transfer: None,
             pending_transfer: None,
         };
@@ -76,7 +76,7 @@ impl Election {
             if has_barrier && !core.leads() {
                 return;
             }
-            self.patience.before_tick(core);
+            self.backoff.before_tick(core);
         }
         core.node_mut().tick();
     }

@@ -40,7 +40,7 @@ const TAKE_OVER_TIMEOUTS: u32 = 8;
 
 /// Soon after late answers, a leader may wait seven timeouts longer, and a candidate seven of up to twice the
 /// length (P10).
-const PATIENT_TIMEOUTS: u32 = 21;
+const BACKOFF_TIMEOUTS: u32 = 21;
 
 /// Runs on a settled cluster without clients, and leaves the cluster settled.
 pub(super) fn check_sleep(simulation: &mut Simulation, profile: Profile) -> Result<(), Wrong> {
@@ -72,7 +72,7 @@ pub(super) fn check_sleep(simulation: &mut Simulation, profile: Profile) -> Resu
 
     if simulation.world.shape.replicas >= 3 && settle::what_is_open(simulation)?.is_none() {
         // After a long sleep no peer remembers late answers.
-        lose_a_store(simulation, if profile == Profile::Idle { 0 } else { PATIENT_TIMEOUTS })?;
+        lose_a_store(simulation, if profile == Profile::Idle { 0 } else { BACKOFF_TIMEOUTS })?;
         simulation.heal();
         phases::start_again(simulation)?;
     }

@@ -12,7 +12,7 @@ use crate::agent::contract::AgentEnv;
 /// An answer of the coordinator is fresh for so long, and a call that takes longer counts as failed.
 const CONTACT_TIME: Duration = Duration::from_secs(2);
 /// A store gives its leaders away after so many seconds. The neighbours of a store that starts hear it one by one.
-const PATIENCE_SECONDS: u32 = 3;
+const CUT_OFF_TIMEOUT_SECONDS: u32 = 3;
 
 #[derive(Default)]
 pub(super) struct Links {
@@ -37,7 +37,7 @@ impl Links {
     }
 
     pub(super) fn is_cut_off(&self) -> bool {
-        self.cut_off_seconds >= PATIENCE_SECONDS
+        self.cut_off_seconds >= CUT_OFF_TIMEOUT_SECONDS
     }
 
     /// Call it each second.

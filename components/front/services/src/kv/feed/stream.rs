@@ -207,8 +207,8 @@ async fn tend(shared: Weak<Mutex<Shared>>, opener: Opener, evaluator: Arc<Evalua
             tokio::spawn(client.keep_history(&shared.cursor));
         }
         let has_permit = opener.options.spare.as_ref().is_some_and(Spare::has_lent);
-        let patience = if has_permit { UNREAD_WITH_PERMIT } else { UNREAD };
-        if unread >= patience && shared.reader.is_some() {
+        let unread_timeout = if has_permit { UNREAD_WITH_PERMIT } else { UNREAD };
+        if unread >= unread_timeout && shared.reader.is_some() {
             shared.reader = None;
             shared.place.note(None);
             evaluator.metrics.paused_watches.inc();

@@ -47,7 +47,7 @@ use crate::pending::PendingGuard;
 use crate::procedures::Effect;
 use crate::record::{Kind, Record};
 use crate::state::Mvcc;
-use crate::tasks::{LayerTask, ORACLE_PATIENCE};
+use crate::tasks::{GROUP_ORACLE_TIMEOUT, LayerTask};
 use crate::tenure::Memory;
 use crate::{key, limits};
 
@@ -208,7 +208,7 @@ impl Group {
         }
         let (responder, answer) = context.ask();
         context.mvcc.queue(LayerTask::Timestamps { count: request.commands.len() as u32, above, responder });
-        let until = context.turn.now() + ORACLE_PATIENCE;
+        let until = context.turn.now() + GROUP_ORACLE_TIMEOUT;
         self.stage = Stage::Asking(answer, until);
         until
     }

@@ -157,14 +157,14 @@ impl Tenant {
     async fn compete(&self) -> Result<(), Error> {
         let name = self.user.pick(&["a", "a", "a", "ab"]);
         let host = self.user.client.host();
-        let patience = Duration::from_millis(self.user.pick(&[10, 100, 5000, 5000]));
+        let timeout = Duration::from_millis(self.user.pick(&[10, 100, 5000, 5000]));
         let take = async {
             if self.user.one_in(5) {
                 return self.leases.try_lock(name.as_bytes(), self.ttl()).await;
             }
             self.leases.lock(name.as_bytes(), self.ttl()).await.map(Some)
         };
-        let Some(lock) = host.before(self.now() + patience, take).await.transpose()?.flatten() else { return Ok(()) };
+        let Some(lock) = host.before(self.now() + timeout, take).await.transpose()?.flatten() else { return Ok(()) };
         self.tell(LeaseEvent::Holds { name, token: lock.token().0 });
         let written = self.hold(name, &lock).await;
         self.tell(LeaseEvent::Revokes(lock.token().0));

@@ -127,8 +127,8 @@ impl Watcher {
             user.pick(&[Duration::ZERO, Duration::ZERO, Duration::from_millis(20), Duration::from_millis(500)]);
         while self.is_working() && host.now() < end {
             // A program may drop a call of `next` at any moment.
-            let patience = host.now() + Duration::from_millis(user.within(1, user.pick(&[20, 2000])));
-            let Some(next) = host.before(patience.min(end), Box::pin(watch.next())).await else { continue };
+            let deadline = host.now() + Duration::from_millis(user.within(1, user.pick(&[20, 2000])));
+            let Some(next) = host.before(deadline.min(end), Box::pin(watch.next())).await else { continue };
             self.save(next?, &mut copy);
             self.rest(slowness).await;
         }

@@ -172,7 +172,7 @@ impl Foreign {
         }
     }
 
-    /// Sends a prewrite or a commit. After an unknown outcome the client repeats it, or has no patience left.
+    /// Sends a prewrite or a commit. After an unknown outcome the client repeats it, or gives up.
     async fn send_deciding<C: Command>(&self, keys: &[Bytes], request: C, doubt: &Doubt) -> Result<C::Response, Error> {
         let request = request.into();
         loop {

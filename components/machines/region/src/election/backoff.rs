@@ -14,7 +14,7 @@ const MEMORY_TIMEOUTS: u32 = 60;
 /// Each answer waits for its sender's disk, which may take longer than a timeout. So after a wait in vain the next
 /// waits take four timeouts, and then eight.
 #[derive(Debug, Default)]
-pub(super) struct Patience {
+pub(super) struct ElectionBackoff {
     allowed: u8,
     /// The extensions of the present wait.
     used: u8,
@@ -26,7 +26,7 @@ pub(super) struct Patience {
     overdue_at: Option<u32>,
 }
 
-impl Patience {
+impl ElectionBackoff {
     /// Call it before each tick of raft. Begins raft's timeout anew, if the peer would give up too early.
     pub(super) fn before_tick(&mut self, core: &mut Core) {
         let raft = core.raft();
