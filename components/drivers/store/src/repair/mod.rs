@@ -33,7 +33,7 @@ use crate::regions::Regions;
 
 /// The most unreadable ranges that a store tracks separately. The next failed read makes the whole store count as
 /// unreadable.
-const MAX_MARKS: usize = 64;
+const MAX_UNREADABLE_RANGES: usize = 64;
 
 /// What a store knows about the health of its own files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -53,7 +53,7 @@ pub struct Soundness {
 
 /// A range of keys that could not be read.
 #[derive(Clone, Debug)]
-struct Mark {
+struct UnreadableRange {
     /// The keys. `None` stands for the whole store, including the system region, which holds the coordinator's records.
     keys: Option<KeyRange>,
     cause: String,
@@ -65,7 +65,7 @@ struct Mark {
 
 #[derive(Debug, Default)]
 struct State {
-    marks: Vec<Mark>,
+    unreadable_ranges: Vec<UnreadableRange>,
     damage: Option<Damage>,
     /// The start of the last complete scrub that found no damage.
     clean_at: Option<Instant>,
@@ -81,7 +81,7 @@ pub(crate) struct Repair {
     router: Arc<Router>,
     state: Mutex<State>,
     /// Whether any range is unreadable. Each step of each region checks this, so it needs no lock.
-    has_marks: AtomicBool,
+    has_unreadable_ranges: AtomicBool,
 }
 
 /// Returns the keys that count as unreadable after a failed read of a region. For the system region this is `None`, the
@@ -90,7 +90,7 @@ pub(crate) fn keys_of(region: &RegionDescriptor) -> Option<&KeyRange> {
     (!region.is_system()).then_some(&region.range)
 }
 
-impl Mark {
+impl UnreadableRange {
     fn covers(&self, keys: Option<&KeyRange>) -> bool {
         self.keys.as_ref().is_none_or(|marked| keys.is_some_and(|keys| marked.overlaps(keys)))
     }
@@ -106,15 +106,15 @@ impl Repair {
             regions: Arc::clone(regions),
             router: Arc::clone(router),
             state: Mutex::new(State { damage, quick_at, ..State::default() }),
-            has_marks: AtomicBool::new(false),
+            has_unreadable_ranges: AtomicBool::new(false),
         }
     }
 
     /// Returns whether a region has unreadable keys.
     #[inline]
     pub(crate) fn covers(&self, region: &RegionDescriptor) -> bool {
-        self.has_marks.load(Ordering::Acquire)
-            && self.state.lock().marks.iter().any(|mark| mark.covers(keys_of(region)))
+        self.has_unreadable_ranges.load(Ordering::Acquire)
+            && self.state.lock().unreadable_ranges.iter().any(|range| range.covers(keys_of(region)))
     }
 
     /// Notes the keys of a failed read as unreadable, or with `None` the whole store. Returns false, and notes nothing,
@@ -123,8 +123,8 @@ impl Repair {
         if !matches!(error, EngineError::Corruption { .. } | EngineError::Io { .. }) {
             return false;
         }
-        if !self.state.lock().marks.iter().any(|mark| mark.covers(keys)) {
-            self.add_mark(keys, error);
+        if !self.state.lock().unreadable_ranges.iter().any(|range| range.covers(keys)) {
+            self.add_unreadable_range(keys, error);
         }
         true
     }
@@ -182,16 +182,16 @@ impl Repair {
 
     /// See [`StoreHandle::soundness`](crate::StoreHandle::soundness).
     pub(crate) fn soundness(&self) -> Soundness {
-        let has_marks = self.has_marks.load(Ordering::Acquire);
-        let regions = if has_marks { self.regions.table().all() } else { Vec::new() };
+        let has_unreadable_ranges = self.has_unreadable_ranges.load(Ordering::Acquire);
+        let regions = if has_unreadable_ranges { self.regions.table().all() } else { Vec::new() };
         let unreadable = regions.iter().filter(|view| self.covers(&view.descriptor)).map(|view| view.descriptor.id);
         let unreadable = unreadable.collect();
         let state = self.state.lock();
-        let clean_at = if has_marks { None } else { state.clean_at };
+        let clean_at = if has_unreadable_ranges { None } else { state.clean_at };
         Soundness {
             damage: state.damage.clone(),
             unreadable,
-            cause: state.marks.first().map(|mark| mark.cause.clone()),
+            cause: state.unreadable_ranges.first().map(|range| range.cause.clone()),
             scrubbed_ago: clean_at.map(|began| self.env.clock.now().since(began)),
             scrub_error: state.scrub_error.clone(),
         }
@@ -203,7 +203,7 @@ impl Repair {
         let mut state = self.state.lock();
         let is_recent = |began: Option<Instant>| began.is_some_and(|began| now.since(began) <= age);
         // A store with unreadable ranges cannot pass a scrub, and would read all its files again and again.
-        if !is_recent(state.clean_at) && !is_recent(state.quick_at) && state.marks.is_empty() {
+        if !is_recent(state.clean_at) && !is_recent(state.quick_at) && state.unreadable_ranges.is_empty() {
             state.quick_at = Some(now);
         }
     }
@@ -227,17 +227,22 @@ impl Repair {
         true
     }
 
-    fn add_mark(&self, keys: Option<&KeyRange>, error: &EngineError) {
+    fn add_unreadable_range(&self, keys: Option<&KeyRange>, error: &EngineError) {
         let mut state = self.state.lock();
-        if state.marks.len() > MAX_MARKS {
+        if state.unreadable_ranges.len() > MAX_UNREADABLE_RANGES {
             return;
         }
-        let keys = if state.marks.len() < MAX_MARKS { keys.cloned() } else { None };
+        let keys = if state.unreadable_ranges.len() < MAX_UNREADABLE_RANGES { keys.cloned() } else { None };
         error!(self.env.logger, "a file cannot be read: whole replicas take over";
             "keys" => keys.as_ref().map(ToString::to_string), "code" => error.code().0, "cause" => error.cause());
         let mismatches = error.is_damaged_file().then_some(0);
-        state.marks.push(Mark { keys, cause: error.cause(), mismatches, due: Some(self.env.clock.now()) });
-        self.has_marks.store(true, Ordering::Release);
+        state.unreadable_ranges.push(UnreadableRange {
+            keys,
+            cause: error.cause(),
+            mismatches,
+            due: Some(self.env.clock.now()),
+        });
+        self.has_unreadable_ranges.store(true, Ordering::Release);
         drop(state);
         // Wake the affected leaders, which may be hibernating. A follower learns of the damage with its next input.
         let led = self.regions.table().led().into_iter().filter_map(|region| self.regions.table().get(region));

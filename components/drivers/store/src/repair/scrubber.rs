@@ -13,7 +13,7 @@ use engine::{DataFile, EngineError, Family, StateBatch};
 use slog::info;
 use types::{Instant, planted};
 
-use super::{MAX_MARKS, Mark, Repair};
+use super::{MAX_UNREADABLE_RANGES, Repair, UnreadableRange};
 
 /// A file counts as damaged after this many bad checksums, with `PAUSE` between the reads. One bad checksum is no
 /// proof, because faulty memory can spoil a single read.
@@ -66,7 +66,7 @@ impl Scrubber {
         let began = env.clock.now();
         // Pause the compactions before the reads, which may take long. A compaction must not meet the damage meanwhile.
         self.hold_compactions();
-        let count = self.repair.state.lock().marks.len();
+        let count = self.repair.state.lock().unreadable_ranges.len();
         // Go backwards. Other threads only append to the list, so the removal of a range shifts no index that is still
         // to come.
         (0..count).rev().for_each(|number| self.confirm(number, began));
@@ -77,8 +77,8 @@ impl Scrubber {
 
     fn hold_compactions(&self) {
         let state = self.repair.state.lock();
-        let is_held = state.damage.is_some() || state.marks.iter().any(|mark| mark.mismatches.is_some());
-        self.repair.env.metrics.damaged.set(i64::from(is_held || !state.marks.is_empty()));
+        let is_held = state.damage.is_some() || state.unreadable_ranges.iter().any(|range| range.mismatches.is_some());
+        self.repair.env.metrics.damaged.set(i64::from(is_held || !state.unreadable_ranges.is_empty()));
         drop(state);
         self.repair.engines().for_each(|files| files.hold_compactions(is_held && !planted!("damage-compacted")));
     }
@@ -101,59 +101,59 @@ impl Scrubber {
     /// and records the damage after repeated bad checksums (H2).
     fn confirm(&mut self, number: usize, now: Instant) {
         let repair = Arc::clone(&self.repair);
-        let mut mark = repair.state.lock().marks[number].clone();
-        if mark.due.is_none_or(|due| due > now) {
+        let mut range = repair.state.lock().unreadable_ranges[number].clone();
+        if range.due.is_none_or(|due| due > now) {
             return;
         }
-        mark.due = Some(now + PAUSE);
-        match self.first_failure(&mark) {
-            Ok(None) if mark.mismatches.is_some() && self.keeps_returning(&mark.cause) => {
-                mark.mismatches = Some(MISMATCHES);
+        range.due = Some(now + PAUSE);
+        match self.first_failure(&range) {
+            Ok(None) if range.mismatches.is_some() && self.keeps_returning(&range.cause) => {
+                range.mismatches = Some(MISMATCHES);
             }
             Ok(None) => {
-                info!(repair.env.logger, "the files can be read again"; "cause" => &mark.cause);
-                return self.end_mark(number);
+                info!(repair.env.logger, "the files can be read again"; "cause" => &range.cause);
+                return self.remove_unreadable_range(number);
             }
             Ok(Some((file, error @ (EngineError::Corruption { .. } | EngineError::Io { .. })))) => {
-                mark.keys = match (mark.keys, file.keys) {
+                range.keys = match (range.keys, file.keys) {
                     (Some(read), Some(held)) if read.overlaps(&held) => Some(read.intersect(&held)),
                     (_, held) => held,
                 };
-                mark.cause = error.cause();
-                mark.mismatches = error.is_damaged_file().then(|| mark.mismatches.unwrap_or(0) + 1);
+                range.cause = error.cause();
+                range.mismatches = error.is_damaged_file().then(|| range.mismatches.unwrap_or(0) + 1);
             }
             Ok(Some((_, error))) | Err(error) => repair.state.lock().scrub_error = Some(error.cause()),
         }
-        if mark.mismatches >= Some(MISMATCHES) {
-            if planted!("damage-overwritten") || planted!("damaged-file-deleted") && self.delete_keys(&mark) {
-                return self.end_mark(number);
+        if range.mismatches >= Some(MISMATCHES) {
+            if planted!("damage-overwritten") || planted!("damaged-file-deleted") && self.delete_keys(&range) {
+                return self.remove_unreadable_range(number);
             }
-            let is_recorded = repair.record(mark.cause.clone());
+            let is_recorded = repair.record(range.cause.clone());
             if is_recorded {
-                mark.due = None;
+                range.due = None;
             }
         }
-        repair.state.lock().marks[number] = mark;
+        repair.state.lock().unreadable_ranges[number] = range;
     }
 
     /// Notes that a read has reported a damaged file which then passed its check. Returns true when the same error has
     /// come `MISMATCHES` times. The file then counts as damaged, because the check cannot see every fault that fails a
     /// read.
     fn keeps_returning(&mut self, cause: &str) -> bool {
-        self.unconfirmed.truncate(MAX_MARKS);
+        self.unconfirmed.truncate(MAX_UNREADABLE_RANGES);
         self.unconfirmed.push_front(cause.to_owned());
         self.unconfirmed.iter().filter(|earlier| *earlier == cause).count() >= MISMATCHES as usize
     }
 
     /// Verifies the file that the error names, or else each file that may hold the unreadable keys. Returns the first
     /// file that fails, with its error.
-    fn first_failure(&self, mark: &Mark) -> engine::Result<Option<(DataFile, EngineError)>> {
-        let is_named = |(_, file): &Listed| mark.cause.contains(&file.name);
+    fn first_failure(&self, range: &UnreadableRange) -> engine::Result<Option<(DataFile, EngineError)>> {
+        let is_named = |(_, file): &Listed| range.cause.contains(&file.name);
         let mut files = self.list()?;
         if files.iter().any(is_named) {
             files.retain(is_named);
         } else {
-            files.retain(|(_, file)| file.keys.is_none() || mark.covers(file.keys.as_ref()));
+            files.retain(|(_, file)| file.keys.is_none() || range.covers(file.keys.as_ref()));
         }
         for listed in files {
             if let Err(error) = self.verify(&listed) {
@@ -163,17 +163,17 @@ impl Scrubber {
         Ok(None)
     }
 
-    fn end_mark(&self, number: usize) {
+    fn remove_unreadable_range(&self, number: usize) {
         let mut state = self.repair.state.lock();
-        state.marks.remove(number);
-        self.repair.has_marks.store(!state.marks.is_empty(), Ordering::Release);
+        state.unreadable_ranges.remove(number);
+        self.repair.has_unreadable_ranges.store(!state.unreadable_ranges.is_empty(), Ordering::Release);
     }
 
     /// Deletes the keys of an unreadable range, as the deletion of its file would. Only a planted bug (a mutation test)
     /// calls this.
-    fn delete_keys(&self, mark: &Mark) -> bool {
+    fn delete_keys(&self, range: &UnreadableRange) -> bool {
         let mut batch = StateBatch::default();
-        Family::OF_REGIONS.into_iter().for_each(|of| batch.delete_range(of, mark.keys.clone().unwrap_or_default()));
+        Family::OF_REGIONS.into_iter().for_each(|of| batch.delete_range(of, range.keys.clone().unwrap_or_default()));
         self.repair.env.engines.state.write(&batch).is_ok()
     }
 
@@ -228,9 +228,9 @@ impl Scrubber {
         match self.verify(listed) {
             Ok(()) => return true,
             Err(error @ (EngineError::Corruption { .. } | EngineError::Io { .. })) => {
-                let is_known = |mark: &Mark| mark.cause.contains(&file.name) && mark.keys == file.keys;
-                if !self.repair.state.lock().marks.iter().any(is_known) {
-                    self.repair.add_mark(file.keys.as_ref(), &error);
+                let is_known = |range: &UnreadableRange| range.cause.contains(&file.name) && range.keys == file.keys;
+                if !self.repair.state.lock().unreadable_ranges.iter().any(is_known) {
+                    self.repair.add_unreadable_range(file.keys.as_ref(), &error);
                 }
             }
             Err(error) => self.repair.state.lock().scrub_error = Some(error.cause()),
