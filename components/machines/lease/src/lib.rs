@@ -35,4 +35,4 @@ pub use position::{Position, Positions};
 pub use promise::{Life, Promise, PromiseNumber, Support};
 pub use reach::{MAX_NAMED_STORES, Reach};
 pub use signal::{Denial, LivenessHeartbeat, LivenessResponse, MAX_QUESTIONS, Question, Readiness, Signal, SignalKind};
-pub use window::{Ticket, Urgency, Windows};
+pub use window::{SendPermit, Urgency, Windows};

@@ -1,8 +1,8 @@
 //! One window in bytes for all catch-ups to a store (H8).
 //!
 //! A store drops appends while too many bytes wait for its disk. If all regions sent their backlogs at once, most of
-//! them would be read and sent several times. So a leader takes a [`Ticket`] before it reads old entries for a member,
-//! and keeps it until the member has answered.
+//! them would be read and sent several times. So a leader takes a [`SendPermit`] before it reads old entries for a
+//! member, and keeps it until the member has answered.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 use types::{RegionId, StoreId};
 
-/// Which waiting tickets are granted first.
+/// Which waiting permits are granted first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Urgency {
     /// The region has no quorum without the member.
@@ -34,7 +34,7 @@ struct State {
     /// The size for a store that has told none. `None` stands for no bound.
     default_bytes: Option<u64>,
     last_number: u64,
-    /// The regions whose tickets were granted after a wait.
+    /// The regions whose permits were granted after a wait.
     granted: Vec<RegionId>,
 }
 
@@ -45,9 +45,9 @@ struct Window {
     waiting: BTreeMap<(Urgency, u64), (RegionId, u64)>,
 }
 
-/// Bytes of a window, or a place in the queue for them. Dropping the ticket frees either.
+/// Bytes of a window, or a place in the queue for them. Dropping the permit frees either.
 #[derive(Debug)]
-pub struct Ticket {
+pub struct SendPermit {
     windows: Arc<Windows>,
     store: StoreId,
     place: (Urgency, u64),
@@ -71,9 +71,9 @@ impl Windows {
         state.stores.get(&store).and_then(|window| window.told_bytes).or(state.default_bytes).unwrap_or(u64::MAX)
     }
 
-    /// Asks for bytes. If the ticket is not granted at once, [`take_granted`](Self::take_granted) names the region
+    /// Asks for bytes. If the permit is not granted at once, [`take_granted`](Self::take_granted) names the region
     /// later.
-    pub fn ask(self: &Arc<Self>, store: StoreId, region: RegionId, bytes: u64, urgency: Urgency) -> Ticket {
+    pub fn ask(self: &Arc<Self>, store: StoreId, region: RegionId, bytes: u64, urgency: Urgency) -> SendPermit {
         let state = &mut *self.state.lock();
         state.last_number += 1;
         let place = (urgency, state.last_number);
@@ -84,10 +84,10 @@ impl Windows {
         } else {
             window.waiting.insert(place, (region, bytes));
         }
-        Ticket { windows: Arc::clone(self), store, place, bytes }
+        SendPermit { windows: Arc::clone(self), store, place, bytes }
     }
 
-    /// The regions whose waiting tickets were granted since the last call. The caller must wake them.
+    /// The regions whose waiting permits were granted since the last call. The caller must wake them.
     #[inline]
     pub fn take_granted(&self) -> Vec<RegionId> {
         if !self.has_granted.load(Ordering::Acquire) {
@@ -98,7 +98,7 @@ impl Windows {
         std::mem::take(&mut state.granted)
     }
 
-    /// Changes a window, and grants the tickets that fit afterwards.
+    /// Changes a window, and grants the permits that fit afterwards.
     fn change(&self, store: StoreId, change: impl FnOnce(&mut Window)) {
         let state = &mut *self.state.lock();
         let window = state.stores.entry(store).or_default();
@@ -115,20 +115,20 @@ impl Windows {
 }
 
 impl Window {
-    /// An empty window takes any ticket, so the largest entry fits.
+    /// An empty window takes any permit, so the largest entry fits.
     fn fits(&self, bytes: u64, default_bytes: Option<u64>) -> bool {
         self.used_bytes == 0 || self.told_bytes.or(default_bytes).is_none_or(|size| self.used_bytes + bytes <= size)
     }
 }
 
-impl Ticket {
+impl SendPermit {
     /// Whether the bytes may be read and sent.
     pub fn is_granted(&self) -> bool {
         let state = self.windows.state.lock();
         state.stores.get(&self.store).is_none_or(|window| !window.waiting.contains_key(&self.place))
     }
 
-    /// Moves a waiting ticket among those of another urgency.
+    /// Moves a waiting permit among those of another urgency.
     pub fn set_urgency(&mut self, urgency: Urgency) {
         let old = self.place;
         let new = (urgency, old.1);
@@ -139,7 +139,7 @@ impl Ticket {
         });
     }
 
-    /// Replaces the estimate of a granted ticket by the bytes that were sent.
+    /// Replaces the estimate of a granted permit by the bytes that were sent.
     pub fn resize(&mut self, bytes: u64) {
         let estimate = std::mem::replace(&mut self.bytes, bytes);
         self.windows.change(self.store, |window| {
@@ -152,7 +152,7 @@ impl Ticket {
     }
 }
 
-impl Drop for Ticket {
+impl Drop for SendPermit {
     fn drop(&mut self) {
         self.windows.change(self.store, |window| {
             if window.waiting.remove(&self.place).is_none() {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use lease::{Ticket, Urgency, Windows};
+use lease::{SendPermit, Urgency, Windows};
 use types::{RegionId, StoreId};
 
 const STORE: StoreId = StoreId(3);
@@ -13,16 +13,16 @@ fn windows() -> Arc<Windows> {
     windows
 }
 
-fn ask(windows: &Arc<Windows>, region: u64, bytes: u64) -> Ticket {
+fn ask(windows: &Arc<Windows>, region: u64, bytes: u64) -> SendPermit {
     windows.ask(STORE, RegionId(region), bytes, Urgency::Usual)
 }
 
 #[test]
-fn tickets_are_granted_in_order_and_a_small_one_does_not_overtake() {
+fn permits_are_granted_in_order_and_a_small_one_does_not_overtake() {
     let windows = windows();
     let mut first = ask(&windows, 1, 80);
     let waiting = [ask(&windows, 2, 500), ask(&windows, 3, 10), ask(&windows, 4, 10)];
-    assert!(first.is_granted() && !waiting.iter().any(Ticket::is_granted));
+    assert!(first.is_granted() && !waiting.iter().any(SendPermit::is_granted));
     assert!(windows.ask(StoreId(4), RegionId(5), 80, Urgency::Usual).is_granted(), "each store has its window");
     first.resize(5);
     assert_eq!(windows.take_granted(), []);
@@ -48,7 +48,7 @@ fn a_region_without_a_quorum_goes_first() {
 #[test]
 fn the_receiver_decides_the_size() {
     let windows = windows();
-    let _tickets = [ask(&windows, 1, 100), ask(&windows, 2, 100)];
+    let _permits = [ask(&windows, 1, 100), ask(&windows, 2, 100)];
     windows.set_bytes(STORE, 200);
     assert_eq!((windows.bytes(STORE), windows.take_granted()), (200, vec![RegionId(2)]));
     windows.set_bytes(STORE, 0);

@@ -92,7 +92,7 @@ pub enum StoreInput {
         /// The size on disk.
         bytes: u64,
     },
-    /// A ticket for a catch-up was granted after a wait (H8).
+    /// A send permit for a catch-up was granted after a wait (H8).
     WindowOpen,
     /// The transport could not deliver to a member.
     Unreachable {

@@ -1,13 +1,13 @@
 //! A leader brings members up to date, within the window of each member's store (H8).
 //!
-//! A piece of the log gets a ticket, is read, is sent, and keeps the ticket until the member has answered. The tickets
-//! end with the leadership.
+//! A piece of the log gets a send permit, is read, is sent, and keeps the permit until the member has answered. The
+//! permits end with the leadership.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use engine::Entry;
-use lease::{Ticket, Urgency};
+use lease::{SendPermit, Urgency};
 use raft::ProgressState;
 use types::{LogIndex, Peer, PeerId};
 
@@ -31,7 +31,7 @@ struct Laggard {
 #[derive(Debug)]
 struct NextPiece {
     /// `None` if no window applies.
-    ticket: Option<Ticket>,
+    permit: Option<SendPermit>,
     max_bytes: u64,
     /// The first index, while a worker reads the piece.
     reading: Option<LogIndex>,
@@ -41,7 +41,7 @@ struct NextPiece {
 struct SentPiece {
     last: LogIndex,
     ticks: u32,
-    _ticket: Ticket,
+    _permit: SendPermit,
 }
 
 impl Laggards {
@@ -101,8 +101,8 @@ impl Laggards {
             laggard.sent.iter_mut().for_each(|piece| piece.ticks += 1);
             laggard.sent.retain(|piece| piece.ticks <= core.election_timeouts(ANSWER_TIMEOUTS));
             // Another member may have failed during the wait.
-            if let Some(ticket) = laggard.next.as_mut().and_then(|next| next.ticket.as_mut()) {
-                ticket.set_urgency(urgency(core, *member));
+            if let Some(permit) = laggard.next.as_mut().and_then(|next| next.permit.as_mut()) {
+                permit.set_urgency(urgency(core, *member));
             }
         }
     }
@@ -114,15 +114,15 @@ impl Laggard {
     }
 
     fn send(&mut self, core: &mut Core, member: PeerId, entries: Vec<Entry>) {
-        let ticket = self.next.take().and_then(|next| next.ticket);
+        let permit = self.next.take().and_then(|next| next.permit);
         let next_index = |core: &Core| core.progress(member).map_or(0, |progress| progress.next_idx);
         let low = next_index(core);
         let bytes = entries_bytes(&entries);
         core.send_piece(member, entries);
-        // A probe leaves the index where it is. It is small, and needs no ticket on its way.
-        if let Some(mut ticket) = ticket.filter(|_| next_index(core) > low) {
-            ticket.resize(bytes);
-            self.sent.push(SentPiece { last: LogIndex(next_index(core) - 1), ticks: 0, _ticket: ticket });
+        // A probe leaves the index where it is. It is small, and needs no permit on its way.
+        if let Some(mut permit) = permit.filter(|_| next_index(core) > low) {
+            permit.resize(bytes);
+            self.sent.push(SentPiece { last: LogIndex(next_index(core) - 1), ticks: 0, _permit: permit });
         }
     }
 }
@@ -133,19 +133,19 @@ impl NextPiece {
         let max_bytes = core.config().max_message_bytes / if is_probe { PROBE_PARTS } else { 1 };
         // Users' data must not delay the coordinator's few records (C1).
         let Some(neighbours) = core.neighbours().filter(|_| !core.descriptor().is_system()) else {
-            return Self { ticket: None, max_bytes, reading: None };
+            return Self { permit: None, max_bytes, reading: None };
         };
         let windows = neighbours.windows();
         let max_bytes = max_bytes.min(windows.bytes(member.store_id));
         // A piece has at least one entry, whose size is unknown before it is read.
         let mean_entry_bytes = log.bytes() / (core.last_index().0 - core.apply_state().truncated.0).max(1);
         let bytes = max_bytes.max(mean_entry_bytes);
-        let ticket = windows.ask(member.store_id, core.region(), bytes, urgency(core, member.id));
-        Self { ticket: Some(ticket), max_bytes, reading: None }
+        let permit = windows.ask(member.store_id, core.region(), bytes, urgency(core, member.id));
+        Self { permit: Some(permit), max_bytes, reading: None }
     }
 
     fn may_begin(&self) -> bool {
-        self.reading.is_none() && self.ticket.as_ref().is_none_or(Ticket::is_granted)
+        self.reading.is_none() && self.permit.as_ref().is_none_or(SendPermit::is_granted)
     }
 }
 
