@@ -23,7 +23,7 @@ use types::{Instant, KeyRange, RegionDescriptor, RequestError, SafePoints, Times
 
 use crate::closed::Closed;
 use crate::error::Error;
-use crate::key_queues::{KeyQueues, Turn, Wait};
+use crate::key_queues::{KeyQueues, QueueSlot, Wait};
 use crate::lease_records::Records;
 use crate::oracle::{MissingMembers, Oracle, PAUSES, SharedOracle};
 
@@ -193,15 +193,15 @@ impl ClusterSession {
         &self.work.key_queues
     }
 
-    /// See [`Turn::take`].
-    pub async fn take_turn(
+    /// See [`QueueSlot::take`].
+    pub async fn take_queue_slot(
         &self,
         wait: Wait,
         key: Bytes,
         deadline: Instant,
         is_awaited: &(dyn Fn() -> bool + Sync),
-    ) -> Turn<'_> {
-        Turn::take(self.key_queues(), &self.host, (wait, key), self.timeout, deadline, is_awaited).await
+    ) -> QueueSlot<'_> {
+        QueueSlot::take(self.key_queues(), &self.host, (wait, key), self.timeout, deadline, is_awaited).await
     }
 
     pub fn timeout(&self) -> Duration {

@@ -4,8 +4,9 @@
 //! For example, 1,000 tasks increment one counter. Only one of them can have the key. Without a queue, the retries of
 //! the other 999 would wait at the row's latch ahead of the winner's commit, and delay it.
 //!
-//! A caller that may go to the store holds a *queue slot* (`Turn`). Slots only help progress, and no guarantee depends
-//! on them, so any caller may go without one. A slot whose holder does nothing blocks a queue only for a second or two.
+//! A caller that may go to the store holds a *queue slot* (`QueueSlot`). Slots only help progress, and no guarantee
+//! depends on them, so any caller may go without one. A slot whose holder does nothing blocks a queue only for a second
+//! or two.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -43,7 +44,7 @@ pub enum Wait {
 
 impl Wait {
     /// Returns how many callers hold a slot at a time.
-    fn turns(self) -> usize {
+    fn slots(self) -> usize {
         match self {
             Self::FirstLock => 2,
             Self::FurtherLock => 8,
@@ -68,7 +69,7 @@ pub struct KeyQueues {
 #[derive(Default)]
 struct Queue {
     /// The numbers of the callers that hold a slot.
-    turns: Vec<u64>,
+    slots: Vec<u64>,
     /// The waiting callers by their numbers, and so in the order of their arrival.
     waiters: BTreeMap<u64, Waiter>,
     /// When a caller last got a slot.
@@ -85,7 +86,7 @@ struct Waiter {
 }
 
 /// A caller's slot, or its position among the waiters. Dropping this value gives up either.
-pub struct Turn<'a> {
+pub struct QueueSlot<'a> {
     key_queues: &'a KeyQueues,
     host: &'a Host<Mvcc>,
     name: Name,
@@ -118,11 +119,11 @@ impl Queue {
     /// Gives the free slots to the first waiters. A waiter whose future is not being polled is removed, and queues
     /// again at its next poll.
     fn call(&mut self, wait: Wait, now: Instant) {
-        while self.turns.len() < wait.turns()
+        while self.slots.len() < wait.slots()
             && let Some((number, waiter)) = self.waiters.pop_first()
         {
             if now < waiter.due + STALL / 2 {
-                self.turns.push(number);
+                self.slots.push(number);
                 self.called_at = now;
                 let _ = waiter.call.send(());
             }
@@ -130,7 +131,7 @@ impl Queue {
     }
 }
 
-impl<'a> Turn<'a> {
+impl<'a> QueueSlot<'a> {
     /// Waits for a slot, or until the deadline is near; the caller then goes on without a slot. Each success of another
     /// caller in this queue restarts `timeout`, as long as `is_awaited` says that someone still waits for the result.
     pub async fn take(
@@ -150,35 +151,35 @@ impl<'a> Turn<'a> {
         };
         key_queues.losers.fetch_add(usize::from(wait == Wait::NextRun), Ordering::Relaxed);
         let last_moment = host.now() + timeout.saturating_mul(MAX_TIMEOUTS);
-        let mut turn = Self { key_queues, host, name, number, last_moment, left: Duration::ZERO, has_waited: false };
+        let mut slot = Self { key_queues, host, name, number, last_moment, left: Duration::ZERO, has_waited: false };
         let mut may_go = false;
         loop {
             let now = host.now();
             let (called, due) = {
                 let queues = &mut key_queues.queues.lock().0;
-                let queue = queues.entry(turn.name.clone()).or_default();
+                let queue = queues.entry(slot.name.clone()).or_default();
                 if is_awaited() {
                     deadline = deadline.max(last_moment.min(queue.moved_at + timeout));
                 }
-                turn.left = deadline.since(now);
-                if may_go || queue.turns.contains(&number) || turn.left <= reserve {
+                slot.left = deadline.since(now);
+                if may_go || queue.slots.contains(&number) || slot.left <= reserve {
                     queue.waiters.remove(&number);
                     break;
                 }
                 if now >= queue.called_at + STALL {
-                    queue.turns.clear();
+                    queue.slots.clear();
                 }
                 let (call, called) = oneshot::channel();
-                let due = now + STALL.min(turn.left - reserve);
+                let due = now + STALL.min(slot.left - reserve);
                 queue.waiters.insert(number, Waiter { call, due });
                 queue.call(wait, now);
-                if queue.turns.contains(&number) {
+                if queue.slots.contains(&number) {
                     break;
                 }
                 (called, due)
             };
-            turn.has_waited = true;
-            note_obstacle(&turn.name.1, false);
+            slot.has_waited = true;
+            note_obstacle(&slot.name.1, false);
             may_go = match during(Phase::Lock, pin!(host.before(due, called))).await {
                 Some(call) => call.is_ok(),
                 // The timer has fired early, which means that the store is closed. Stop waiting, or this loop would
@@ -186,7 +187,7 @@ impl<'a> Turn<'a> {
                 None => host.now() < due,
             };
         }
-        turn
+        slot
     }
 
     /// Releases the slot of a caller that has succeeded, which restarts the timeouts of the waiters.
@@ -197,16 +198,16 @@ impl<'a> Turn<'a> {
     }
 }
 
-impl Drop for Turn<'_> {
+impl Drop for QueueSlot<'_> {
     fn drop(&mut self) {
         let key_queues = self.key_queues;
         key_queues.losers.fetch_sub(usize::from(self.name.0 == Wait::NextRun), Ordering::Relaxed);
         let queues = &mut key_queues.queues.lock().0;
         let Some(queue) = queues.get_mut(&self.name) else { return };
         queue.waiters.remove(&self.number);
-        queue.turns.retain(|number| *number != self.number);
+        queue.slots.retain(|number| *number != self.number);
         queue.call(self.name.0, self.host.now());
-        if queue.turns.is_empty() {
+        if queue.slots.is_empty() {
             queues.remove(&self.name);
         }
     }

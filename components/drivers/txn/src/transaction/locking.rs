@@ -15,7 +15,7 @@ use super::owner::{Owner, Tried};
 use super::state::Locks;
 use super::validate::validate;
 use crate::error::Error;
-use crate::key_queues::{Turn, Wait};
+use crate::key_queues::{QueueSlot, Wait};
 
 /// What a request does at a key that another transaction holds.
 #[derive(Clone, Copy, PartialEq)]
@@ -57,7 +57,7 @@ impl TxnCore {
         }
         // Queue before the start timestamp is taken. The store reads all versions of the key above that timestamp, so
         // an older one would cost more on a hot key.
-        let turn = if if_held == IfHeld::Wait { self.take_turn(key).await? } else { None };
+        let slot = if if_held == IfHeld::Wait { self.take_queue_slot(key).await? } else { None };
         let start_ts = self.start().await?;
         let (mut owner, for_update_ts) = self.with_open(|open| {
             let owner = self.owner(key.clone(), start_ts);
@@ -69,7 +69,7 @@ impl TxnCore {
         let (value, for_update_ts) = match if_held {
             IfHeld::Wait => {
                 let plain = (self.cluster.timeout(), self.cluster.deadline());
-                let (time, last_moment) = turn.as_ref().map_or(plain, |turn| (turn.left, turn.last_moment));
+                let (time, last_moment) = slot.as_ref().map_or(plain, |slot| (slot.left, slot.last_moment));
                 owner.lock(key, for_update_ts, time, last_moment).await.inspect_err(|error| self.note_refusal(error))?
             }
             IfHeld::Skip => match owner.try_lock(key, for_update_ts).await? {
@@ -78,9 +78,9 @@ impl TxnCore {
                 Tried::Absent => return self.forget_request(key).map(|()| Holder::None),
             },
         };
-        if let Some(turn) = turn {
-            self.state.lock().has_queued |= turn.has_waited;
-            turn.succeed();
+        if let Some(slot) = slot {
+            self.state.lock().has_queued |= slot.has_waited;
+            slot.succeed();
         }
         let is_committing = self.with_open(|open| open.is_committing);
         let heartbeats = if *key == owner.primary && is_committing == Ok(false) {
@@ -106,7 +106,7 @@ impl TxnCore {
 
     /// Waits in the key queue, behind the other transactions of this process that want the same lock, and returns a
     /// queue slot (T37). A transaction that holds a range lock does not queue.
-    async fn take_turn(&self, key: &Bytes) -> Result<Option<Turn<'_>>, Error> {
+    async fn take_queue_slot(&self, key: &Bytes) -> Result<Option<QueueSlot<'_>>, Error> {
         if self.cluster.range_lock != 0 {
             return Ok(None);
         }
@@ -114,8 +114,8 @@ impl TxnCore {
         // A waiter gets a new timeout whenever the queue moves. A commit whose caller has gone gets none, or such
         // commits would pile up.
         let is_awaited = || !self.is_abandoned.load(Ordering::Relaxed);
-        let turn = self.cluster.take_turn(wait, key.clone(), self.cluster.deadline(), &is_awaited).await;
-        Ok(Some(turn))
+        let slot = self.cluster.take_queue_slot(wait, key.clone(), self.cluster.deadline(), &is_awaited).await;
+        Ok(Some(slot))
     }
 
     fn note_refusal(&self, error: &Error) {

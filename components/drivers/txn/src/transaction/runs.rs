@@ -16,7 +16,7 @@ use super::state::Phase::Failed;
 use super::{Transaction, TxnOptions};
 use crate::cluster::ClusterSession;
 use crate::error::Error;
-use crate::key_queues::{Turn, Wait};
+use crate::key_queues::{QueueSlot, Wait};
 use crate::range_lock::{Mode, RangeLock};
 use crate::ranges::joined;
 
@@ -42,7 +42,7 @@ pub struct Runs<'a> {
     /// Whether the last run's closure has read nothing. Such a run takes its start timestamp only in its commit.
     is_blind: bool,
     /// The slot in a key queue. A transaction queues only once, and keeps the slot for all its further runs.
-    turn: Option<Turn<'a>>,
+    slot: Option<QueueSlot<'a>>,
 }
 
 impl<'a> Runs<'a> {
@@ -56,7 +56,7 @@ impl<'a> Runs<'a> {
             lock: None,
             lost_at: None,
             is_blind: false,
-            turn: None,
+            slot: None,
         }
     }
 
@@ -105,20 +105,20 @@ impl<'a> Runs<'a> {
     }
 
     fn may_queue(&self) -> bool {
-        self.turn.is_none() && !self.options.range_locks
+        self.slot.is_none() && !self.options.range_locks
     }
 
     async fn queue(&mut self, key: Bytes) {
         let deadline = self.cluster.host().now() + self.retry.left();
-        let turn = Box::pin(self.cluster.take_turn(Wait::NextRun, key, deadline, &|| true));
-        let turn = during(Phase::Conflict, turn).await;
-        self.retry = self.cluster.retry_for(turn.left);
-        self.turn = Some(turn);
+        let slot = Box::pin(self.cluster.take_queue_slot(Wait::NextRun, key, deadline, &|| true));
+        let slot = during(Phase::Conflict, slot).await;
+        self.retry = self.cluster.retry_for(slot.left);
+        self.slot = Some(slot);
     }
 
     pub(crate) fn win(&mut self) {
-        if let Some(turn) = self.turn.take() {
-            turn.succeed();
+        if let Some(slot) = self.slot.take() {
+            slot.succeed();
         }
     }
 

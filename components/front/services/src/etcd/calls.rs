@@ -236,10 +236,10 @@ impl Service {
         let mut running = self.activity.begin(report);
         // The request keeps its slot in the user's window (J20) until the answer is encoded, because encoding is much
         // of the work of a large Range.
-        let (verdict, _turn) = match self.bounds.fairness.enter(access.rights(), request.cost(), bytes) {
-            Entry::Now(turn) => (verdict, turn),
+        let (verdict, _slot) = match self.bounds.fairness.enter(access.rights(), request.cost(), bytes) {
+            Entry::Now(slot) => (verdict, slot),
             Entry::Later(waiter) => {
-                (verdict, Some(running.follow(during(Phase::Queue, Box::pin(waiter.turn()))).await))
+                (verdict, Some(running.follow(during(Phase::Queue, Box::pin(waiter.slot()))).await))
             }
             Entry::Never(busy) => (verdict.and(Err(Error::of_bound(busy))), None),
         };

@@ -23,7 +23,7 @@ use super::entry::EntryKey;
 use super::header::{WrongCluster, check_cluster, request_header};
 use super::limits::admission::{Admission, Ticket};
 use super::limits::answers::{Answers, Reservation};
-use super::limits::fairness::{Cost, Entry, Fairness, Turn};
+use super::limits::fairness::{Cost, Entry, Fairness, WindowSlot};
 use super::moves::KindCheck;
 use super::quotas;
 use super::raw::needs;
@@ -103,10 +103,10 @@ impl Evaluator {
                 matches!(C::KIND, RequestType::RawScan | RequestType::RawBatchScan | RequestType::RawChecksum);
             let cost = if is_scan { Cost::Scan } else { Cost::Keys };
             match self.fairness.enter(access.rights(), cost, request.write_bytes()) {
-                Entry::Now(turn) => self.start(request, deadline, access, turn, wrap, deliver),
+                Entry::Now(slot) => self.start(request, deadline, access, slot, wrap, deliver),
                 Entry::Later(waiter) => {
                     let (evaluator, access) = (Arc::clone(self), access.clone());
-                    waiter.then(Box::new(move |turn| evaluator.start(request, deadline, &access, turn, wrap, deliver)));
+                    waiter.then(Box::new(move |slot| evaluator.start(request, deadline, &access, slot, wrap, deliver)));
                 }
                 Entry::Never(busy) => deliver(wrap(InFlight::new(self, C::KIND).refuse(&busy)), None),
             }
@@ -156,7 +156,7 @@ impl Evaluator {
         request: C,
         deadline: Option<types::Instant>,
         access: &Access,
-        turn: Option<Turn>,
+        slot: Option<WindowSlot>,
         wrap: fn(C::Response) -> T,
         deliver: impl FnOnce(T, Option<Arc<Reservation>>) + Send + 'static,
     ) {
@@ -175,7 +175,7 @@ impl Evaluator {
         let reservation = is_read.then(|| self.answers.reserve());
         let budget = reservation.clone().map(|reservation| reservation as Arc<dyn MemoryBudget>);
         serve(&self.store, Call { header, request, deadline, replica_read, budget }, move |result| {
-            drop(turn);
+            drop(slot);
             // The start of a scan is checked only now, because only the response has the region's range at the time of
             // the read.
             let result = result.and_then(|response| match (&response, entry) {

@@ -100,7 +100,7 @@ struct Load {
 }
 
 /// A running request's slot in the window. Dropping it frees the slot.
-pub(crate) struct Turn {
+pub(crate) struct WindowSlot {
     lane: Arc<Lane>,
     units: usize,
     bytes: usize,
@@ -121,7 +121,7 @@ pub(crate) struct Waiter {
 
 /// Says whether a request may begin now, must wait, or is refused.
 pub(crate) enum Entry {
-    Now(Option<Turn>),
+    Now(Option<WindowSlot>),
     Later(Box<Waiter>),
     Never(RequestError),
 }
@@ -164,7 +164,7 @@ impl Fairness {
         {
             let period = load.period;
             drop(load);
-            return Entry::Now(Some(Turn { lane, units, bytes, period, began: now }));
+            return Entry::Now(Some(WindowSlot { lane, units, bytes, period, began: now }));
         }
         let ticket = match self.admission.admit(bytes) {
             Ok(ticket) => ticket,
@@ -244,7 +244,7 @@ impl Load {
 }
 
 impl Waiter {
-    pub(crate) async fn turn(self) -> Turn {
+    pub(crate) async fn slot(self) -> WindowSlot {
         let lane = &self.lane;
         let _first = lane.first.lock().await;
         loop {
@@ -253,7 +253,13 @@ impl Waiter {
             let period_end = {
                 let mut load = lane.load.lock();
                 if let Some(units) = load.begin(self.cost, self.bytes, window, now) {
-                    return Turn { lane: Arc::clone(lane), units, bytes: self.bytes, period: load.period, began: now };
+                    return WindowSlot {
+                        lane: Arc::clone(lane),
+                        units,
+                        bytes: self.bytes,
+                        period: load.period,
+                        began: now,
+                    };
                 }
                 load.period_end
             };
@@ -262,8 +268,8 @@ impl Waiter {
     }
 
     /// Waits for a window slot in a new task of the current runtime, and then calls `go_on`.
-    pub(crate) fn then(self, go_on: Box<dyn FnOnce(Option<Turn>) + Send>) {
-        tokio::spawn(async move { go_on(Some(self.turn().await)) });
+    pub(crate) fn then(self, go_on: Box<dyn FnOnce(Option<WindowSlot>) + Send>) {
+        tokio::spawn(async move { go_on(Some(self.slot().await)) });
     }
 }
 
@@ -276,7 +282,7 @@ impl Drop for Waiter {
     }
 }
 
-impl Drop for Turn {
+impl Drop for WindowSlot {
     fn drop(&mut self) {
         let mut load = self.lane.load.lock();
         load.requests -= 1;
@@ -323,16 +329,16 @@ mod tests {
         }
 
         /// Begins requests until one must wait.
-        fn fill(&self, user: &str, cost: Cost, bytes: usize) -> (Vec<Turn>, Option<Box<Waiter>>) {
-            let mut turns = Vec::new();
+        fn fill(&self, user: &str, cost: Cost, bytes: usize) -> (Vec<WindowSlot>, Option<Box<Waiter>>) {
+            let mut slots = Vec::new();
             for _ in 0..1000 {
                 match self.enter(user, cost, bytes) {
-                    Entry::Now(turn) => turns.extend(turn),
-                    Entry::Later(waiter) => return (turns, Some(waiter)),
+                    Entry::Now(slot) => slots.extend(slot),
+                    Entry::Later(waiter) => return (slots, Some(waiter)),
                     Entry::Never(error) => panic!("{error}"),
                 }
             }
-            (turns, None)
+            (slots, None)
         }
 
         fn window(&self, cost: Cost, bytes: usize) -> usize {
@@ -356,13 +362,13 @@ mod tests {
         // The time lies an hour ahead, so that no period ends during the test.
         let server = Server::at(now_ms() + 3_600_000);
         server.be_active("blog");
-        let (mut turns, first) = server.fill("shop", Cost::Keys, 0);
+        let (mut slots, first) = server.fill("shop", Cost::Keys, 0);
         assert_eq!(server.fill("blog", Cost::Keys, 0).0.len(), 64);
         assert_eq!(server.window(Cost::Scan, 0), 2);
         server.be_active("shop");
-        let mut first = Box::pin(first.unwrap().turn());
+        let mut first = Box::pin(first.unwrap().slot());
         assert!((&mut first).now_or_never().is_none());
-        turns.pop();
+        slots.pop();
         // A new request does not pass one that waits.
         let others = [(); 3].map(|()| server.enter("shop", Cost::Keys, 0));
         assert!(others.iter().all(|entry| matches!(entry, Entry::Later(_))));
@@ -385,7 +391,7 @@ mod tests {
         let server = Server::at(now_ms());
         server.be_active("blog");
         let (hanging, waiter) = server.fill("shop", Cost::Keys, 0);
-        let _turn = timeout(Duration::from_millis(ACTIVE_MS / 2), waiter.unwrap().turn()).await.unwrap();
+        let _slot = timeout(Duration::from_millis(ACTIVE_MS / 2), waiter.unwrap().slot()).await.unwrap();
         assert!(now_ms() >= server.now + PERIOD_MS);
         drop(hanging);
         assert_eq!(server.window(Cost::Keys, 0), 63);

@@ -30,7 +30,7 @@ use crate::access::Access;
 use crate::activity::Source;
 use crate::kv::evaluate::{Evaluator, InFlight, refused};
 use crate::kv::limits::answers::Reservation;
-use crate::kv::limits::fairness::{Entry, Turn};
+use crate::kv::limits::fairness::{Entry, WindowSlot};
 use crate::kv::moves::ask;
 
 type Deliver = Box<dyn FnOnce(Result<Answer, RequestError>, Option<Arc<Reservation>>) + Send>;
@@ -85,11 +85,11 @@ impl Evaluator {
             }
             Ok(way) => {
                 match self.fairness.enter(access.rights(), messages::cost(&request), messages::write_bytes(&request)) {
-                    Entry::Now(turn) => self.call_screened(access.clone(), way, turn, request, conditions, deliver),
+                    Entry::Now(slot) => self.call_screened(access.clone(), way, slot, request, conditions, deliver),
                     Entry::Later(waiter) => {
                         let (evaluator, access) = (Arc::clone(self), access.clone());
-                        waiter.then(Box::new(move |turn| {
-                            evaluator.call_screened(access, way, turn, request, conditions, deliver)
+                        waiter.then(Box::new(move |slot| {
+                            evaluator.call_screened(access, way, slot, request, conditions, deliver)
                         }));
                     }
                     Entry::Never(busy) => {
@@ -121,7 +121,7 @@ impl Evaluator {
         self: &Arc<Self>,
         access: Access,
         way: Way,
-        turn: Option<Turn>,
+        slot: Option<WindowSlot>,
         mut request: Request,
         conditions: Conditions,
         deliver: Deliver,
@@ -135,7 +135,7 @@ impl Evaluator {
         let deadline = conditions.deadline;
         let repeat = (way == Way::Reader).then(|| Box::new((request.clone(), conditions.clone())));
         self.call_layer(access, request, conditions, move |mut outcome, reservation, access| {
-            drop(turn);
+            drop(slot);
             let locks = outcome.as_mut().map(|answer| evaluator.screen(access.rights(), answer)).unwrap_or_default();
             if locks.is_empty() {
                 return deliver(outcome, reservation);
