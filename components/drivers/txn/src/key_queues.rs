@@ -1,10 +1,10 @@
-//! *Key queues* (`KeyQueues` in the code): the transactions of one client that want the same key wait here, in the
+//! *Key queues*: the transactions of one client that want the same key wait here, in the
 //! client, and only a few of them send requests to the store at a time (T37).
 //!
 //! For example, 1,000 tasks increment one counter. Only one of them can have the key. Without a queue, the retries of
 //! the other 999 would wait at the row's latch ahead of the winner's commit, and delay it.
 //!
-//! A caller that may go to the store holds a *queue slot* (`QueueSlot`). Slots only help progress, and no guarantee
+//! A caller that may go to the store holds a *queue slot*. Slots only help progress, and no guarantee
 //! depends on them, so any caller may go without one. A slot whose holder does nothing blocks a queue only for a second
 //! or two.
 

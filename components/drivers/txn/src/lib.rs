@@ -9,8 +9,9 @@
 //! A [`Gate`] keeps timestamps that the TSO has not given away from a store. [`Leases`] make keys expire, and have
 //! locks and elections on top. [Tables](table) give types to keys and values.
 //!
-//! `docs/internals/design/transactions.md` has the rules T9 to T26, and `queues.md` in the same folder has T32 to T39.
-//! `contention.md` describes stored procedures and range locks.
+//! `docs/internals/design/transactions.md` begins the rules T9 to T26, and names the other pages that have them. In the
+//! same folder, `client-transactions.md` and `queues.md` have T32 to T39, `contention.md` describes stored procedures,
+//! and `range-locks.md` describes range locks.
 //!
 //! Invariants:
 //! - The primary key decides a transaction. No other key is committed or rolled back against the primary key (T14).

@@ -1,5 +1,5 @@
 //! How a region leader shares out the work of the *reapers*. Each store runs one such task, which revokes expired
-//! leases. Only the three reapers with a *reaper slot* (`seat` in the code) watch the leases' TTL records and track
+//! leases. Only the three reapers with a *reaper slot* (`seat` in messages) watch the leases' TTL records and track
 //! expiry (X20). And only one reaper at a time has the *turn* to revoke a certain lease (X21). Each key prefix with
 //! leases has its own slots.
 //!

@@ -1,6 +1,6 @@
 //! Lease keep-alives that a region leader answers from memory (X13).
 //!
-//! A written keep-alive stores the lease's time to live (TTL) plus 60 s of *TTL slack* (`ttl_slack` in the code) in the
+//! A written keep-alive stores the lease's time to live (TTL) plus 60 s of *TTL slack* in the
 //! lease's TTL record. For the next 50 s the slack is *open*: the leader answers further keep-alives without a write,
 //! and only keeps a *note* of the last one. If the leader dies with its notes, the stored time still covers them, so no
 //! lease ends early.

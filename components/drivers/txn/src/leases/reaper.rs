@@ -5,7 +5,7 @@
 //! record's region leader about keep-alives that are not written. If there are none, it revokes the lease. For a long
 //! lease it also writes *checkpoints* of the remaining time, so that a restart does not give the whole TTL again.
 //!
-//! Two rules save duplicate work. Only the three reapers with a *reaper slot* (`slot`) watch and count (X20). And the
+//! Two rules save duplicate work. Only the three reapers with a *reaper slot* watch and count (X20). And the
 //! region leader gives only one reaper at a time the *turn* to revoke a lease (X21). Safety depends on neither rule: a
 //! revoke is a transaction that checks the TTL record again.
 

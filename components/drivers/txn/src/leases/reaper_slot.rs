@@ -1,4 +1,4 @@
-//! Asks for a *reaper slot* (`seat` in the code), and keeps it (X20).
+//! Asks for a *reaper slot*, and keeps it (X20).
 //!
 //! Each store runs a *reaper*, the task that revokes expired leases. If all of them watched the leases' TTL records
 //! (`countdowns`), each grant would cost work at every store. So the region leader of the first TTL record hands out

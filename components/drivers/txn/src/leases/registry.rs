@@ -2,7 +2,7 @@
 //! read a lease's remaining time, its keys, and the list of leases.
 //!
 //! Each lease has a *TTL record* (`countdown` in the code, the key `r/id`), which a keep-alive rewrites. With *TTL
-//! slack* (`ttl_slack`), that write stores a minute more than the time to live (TTL), and the region leader answers the
+//! slack*, that write stores a minute more than the time to live (TTL), and the region leader answers the
 //! next keep-alives from memory. The *reaper* is the task that revokes expired leases. In a long lease's TTL record it
 //! writes *checkpoints* of the remaining time.
 

@@ -1,4 +1,4 @@
-//! Tests of key queues (`key_queues`): many transactions of one process want the same key, and wait for it in the
+//! Tests of key queues: many transactions of one process want the same key, and wait for it in the
 //! client (T37).
 
 use std::cell::Cell;

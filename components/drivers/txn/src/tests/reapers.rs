@@ -1,5 +1,5 @@
 //! Tests of how several *reapers*, the tasks that revoke expired leases, share their work. Only the three with a
-//! *reaper slot* (`slot`) track expiry (X20), and only one at a time has the *turn* to revoke a lease (X21).
+//! *reaper slot* track expiry (X20), and only one at a time has the *turn* to revoke a lease (X21).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
