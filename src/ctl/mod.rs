@@ -50,6 +50,7 @@ use client::{ClientError, PdError};
 pub use overview::answers;
 use overview::hosting::Mode;
 use serde_json::{Value, json};
+use types::frozen_words::NOT_LEADER;
 use types::{ClusterKind, RegionId, StoreId};
 
 pub use self::auth::password::ask_password;
@@ -170,7 +171,7 @@ async fn explained(args: &CtlArgs, cluster: &AdminClient, error: CtlError) -> Ct
     match &error {
         // The warning that a command may have taken effect must stay.
         CtlError::Ask(AskError::NoAnswer { is_command: true, .. }) => error,
-        CtlError::Ask(AskError::Refused { message, .. }) if !message.contains("not leader") => error,
+        CtlError::Ask(AskError::Refused { message, .. }) if !message.contains(NOT_LEADER) => error,
         _ => outage::check(args, cluster).await.err().map_or(error, CtlError::Ask),
     }
 }

@@ -4,6 +4,7 @@
 //! [`ConvertError`].
 
 use types::codec::{DecodeError, Reader, Writer};
+pub use types::frozen_words::UNKNOWN_OUTCOME;
 use types::{
     Bounds, CommandKind, FrozenRegion, KeyRange, MemberChange, MemberChangeKind, NewRegion, NewRegionIds, Peer,
     PeerRole, RegionDescriptor, RegionEpoch, RequestError, SplitPlan,
@@ -225,9 +226,6 @@ impl From<log::Split> for SplitPlan {
         Self { regions: split.regions.into_iter().map(region).collect(), right_derive: split.right_derive }
     }
 }
-
-/// How the text of an answer begins whose request's outcome is unknown. Our own client looks for it.
-pub const UNKNOWN_OUTCOME: &str = "outcome unknown";
 
 /// How a [`RequestError`] is answered on the wire.
 #[derive(Clone, Debug, PartialEq)]

@@ -3,17 +3,10 @@
 
 use bytes::Bytes;
 
+use crate::frozen_words::UNKNOWN_OUTCOME;
+pub use crate::frozen_words::{DENIED, QUOTA_EXCEEDED, WAS_BANNED};
 use crate::range::HexKey;
 use crate::{KeyRange, Peer, PeerId, RegionDescriptor, RegionId, StoreId};
-
-/// The words by which a coordinator tells a store of its ban (U11). TiKV's protocol has no type of error for that.
-pub const WAS_BANNED: &str = "was removed and banned by a recovery";
-
-/// The text of each refusal for a lack of rights begins so (J12). TiKV's protocol has no other place for a code.
-pub const DENIED: &str = "permission denied: ";
-/// Each refusal for a full prefix begins with this.
-#[doc(hidden)]
-pub const QUOTA_EXCEEDED: &str = "quota exceeded: ";
 
 /// A stable code for an error, for logs, metrics and tools; `RY-<area>-<number>`. `raftyard explain CODE` prints its
 /// cause and remedy.
@@ -128,7 +121,7 @@ pub enum RequestError {
         reason: String,
     },
     /// The request may or may not take effect, or have taken effect.
-    #[error("outcome unknown: {reason}")]
+    #[error("{UNKNOWN_OUTCOME}: {reason}")]
     Undetermined {
         /// Why the outcome is unknown.
         reason: &'static str,

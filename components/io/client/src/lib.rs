@@ -39,6 +39,8 @@ pub mod survey;
 
 mod tasks;
 
+use types::frozen_words::{MISMATCH_CLUSTER_ID, REQUEST_FOR_CLUSTER};
+
 /// Largest answer that is taken: a page of scanned pairs can be large.
 const MAX_ANSWER_BYTES: usize = 64 << 20;
 
@@ -54,7 +56,7 @@ fn denial(status: &tonic::Status) -> Option<String> {
 /// request of this client. All releases, and TiKV's `pd-server`, say that only in words.
 fn is_for_other_cluster(status: &tonic::Status) -> bool {
     matches!(status.code(), tonic::Code::InvalidArgument | tonic::Code::FailedPrecondition)
-        && ["request for cluster ", "mismatch cluster id"].iter().any(|words| status.message().starts_with(words))
+        && [REQUEST_FOR_CLUSTER, MISMATCH_CLUSTER_ID].iter().any(|words| status.message().starts_with(words))
 }
 
 pub use pd::{HeartbeatEvent, Layout, PdClient, PdConfig, PdError, RegionHeartbeats, RegionRoute, SplitReason};

@@ -20,6 +20,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::{TlsAcceptor, TlsStream};
+pub use types::frozen_words::SPEAK_TLS;
 
 use crate::connection::{Connection, Preface, Silence, Slot};
 use crate::security::Security;
@@ -52,9 +53,6 @@ const INADEQUATE_SECURITY: u32 = 0xC;
 
 /// A connection that is turned away keeps its place at the port for at most so long.
 const TURN_AWAY: Duration = Duration::from_millis(50);
-
-/// What a client without encryption is told.
-pub const SPEAK_TLS: &str = "this port speaks TLS alone: connect with an authority, a certificate and its key";
 
 /// What a port allows.
 #[derive(Clone, Copy, Debug)]

@@ -8,6 +8,7 @@ use lease::{Position, Signal};
 use region::RegionMessage;
 use runtime::clock::Clock;
 use snapshot::{Received, Reception, Refusal, RefusalKind, Transfer};
+use types::frozen_words::IS_BANNED;
 use types::{ClusterId, ClusterKind, InstanceId, StoreId};
 
 use crate::calls::Answer;
@@ -107,9 +108,6 @@ pub trait AddressResolver: Send + Sync + 'static {
     /// The address of a store as `host:port`. Asked before each attempt to connect, so that a store may move.
     fn resolve(&self, store: StoreId) -> BoxFuture<'static, Result<String, ResolveError>>;
 }
-
-/// The words by which a store learns of its ban.
-pub(crate) const IS_BANNED: &str = "is banned: the cluster was recovered without it";
 
 /// A store's instance was not accepted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -6,6 +6,7 @@ use proto::transport::{Hello, Welcome};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tonic::Status;
+use types::frozen_words::STORE_OF_CLUSTER;
 use types::{ClusterId, StoreId};
 
 use crate::collaborators::{InstanceError, StoreIdentity};
@@ -105,7 +106,7 @@ impl Handshakes {
 
 /// The cluster of a store that has answered with [`Refused::Cluster`]. Every release tells the id in these words alone.
 pub(crate) fn refusing_cluster(status: &Status) -> Option<ClusterId> {
-    let (cluster, _) = status.message().strip_prefix("this store is of cluster ")?.split_once(',')?;
+    let (cluster, _) = status.message().strip_prefix(STORE_OF_CLUSTER)?.split_once(',')?;
     cluster.parse().ok().map(ClusterId)
 }
 
@@ -122,7 +123,7 @@ pub(crate) enum Refused {
     NoHello,
     #[error("protocol version {0} is not known here (this store speaks {own}): use stores of the same release", own = wire::VERSION)]
     Version(u32),
-    #[error("this store is of cluster {own}, not of {came}: check the addresses and data directories")]
+    #[error("{STORE_OF_CLUSTER}{own}, not of {came}: check the addresses and data directories")]
     Cluster { came: u64, own: u64 },
     #[error("this is store {own}, not {came}: look its address up again")]
     Store { came: u64, own: u64 },

@@ -19,8 +19,8 @@ use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 use types::StoreId;
+use types::frozen_words::IS_BANNED;
 
-use crate::collaborators::IS_BANNED;
 use crate::context::TransportContext;
 use crate::dial::{Dial, DialError, within};
 use crate::frames::{Frames, Purpose};

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use types::frozen_words::UNKNOWN_KIND;
 use types::{Instant, KeyRange, RegionDescriptor, RegionId, RequestError, RequestHeader, Responder, Term};
 
 use crate::batch::WriteBatch;
@@ -264,9 +265,6 @@ impl WireError {
         matches!(error, RequestError::Invalid { reason } if reason.ends_with(UNKNOWN_KIND))
     }
 }
-
-/// Every release with layers says these words, so they must not change.
-const UNKNOWN_KIND: &str = "is unknown to this build";
 
 impl From<WireError> for RequestError {
     fn from(error: WireError) -> Self {

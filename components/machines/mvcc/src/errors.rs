@@ -4,6 +4,7 @@ use bytes::Bytes;
 use proto::kvrpcpb::write_conflict::Reason;
 use proto::kvrpcpb::{AlreadyExist, KeyError, LockInfo, Op, TxnLockNotFound, TxnNotFound, WriteConflict};
 use types::Timestamp;
+use types::frozen_words::{LOCK_NOT_FOUND, LOCK_ROLLED_BACK};
 use types::range::HexKey;
 
 use crate::record::{Kind, Lock};
@@ -11,10 +12,6 @@ use crate::record::{Kind, Lock};
 /// The most bytes of secondary keys that are sent with one lock in a list or an error, because such an answer may have
 /// many locks. Each key counts 4 bytes more, for its encoding.
 const MAX_LISTED_SECONDARY_BYTES: usize = 256 << 10;
-
-/// The reason in the refusal of a lock request that comes after its transaction's rollback. Released clients look for
-/// the first word.
-pub(crate) const LOCK_ROLLED_BACK: &str = "PessimisticLockRolledBack, the transaction is rolled back";
 
 /// Returns a lock as clients see it. A long list of secondary keys is left out: clients take that list from
 /// `CheckTxnStatus`.
@@ -119,11 +116,13 @@ pub(crate) fn lock_not_found(key: &Bytes, start_ts: Timestamp) -> KeyError {
     KeyError { txn_lock_not_found: Some(TxnLockNotFound { key: key.clone() }), retryable, ..KeyError::default() }
 }
 
+/// Returns the reason in the refusal of a lock request that comes after its transaction's rollback.
+pub(crate) fn lock_rolled_back() -> String {
+    format!("{LOCK_ROLLED_BACK}, the transaction is rolled back")
+}
+
 pub(crate) fn pessimistic_lock_not_found(key: &Bytes, start_ts: Timestamp) -> KeyError {
-    abort(format!(
-        "PessimisticLockNotFound: pessimistic lock not found for transaction {start_ts} at key {}",
-        HexKey(key)
-    ))
+    abort(format!("{LOCK_NOT_FOUND}: pessimistic lock not found for transaction {start_ts} at key {}", HexKey(key)))
 }
 
 pub(crate) fn already_committed(start_ts: Timestamp, commit_ts: Timestamp) -> KeyError {

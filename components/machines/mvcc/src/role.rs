@@ -7,10 +7,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+pub use types::frozen_words::STANDBY;
 use types::{SafePoints, Timestamp};
-
-/// The error with which a standby refuses a client's write. Our client recognises this text, so it must never change.
-pub const STANDBY: &str = "RY-TXN-024: this cluster is a standby, and takes no writes: use the primary cluster";
 
 #[derive(Default)]
 pub(crate) struct KnownRole {

@@ -1,9 +1,7 @@
 //! How far the upgrade of a cluster has come (C17).
 
 use serde::{Deserialize, Serialize};
-
-/// Stands in each text about a finish that has done only its first step.
-pub const HAS_BEGUN: &str = "has begun, so no store can go back to an earlier release";
+pub use types::frozen_words::HAS_BEGUN;
 
 /// The levels of a cluster and of its stores.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]

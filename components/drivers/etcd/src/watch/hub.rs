@@ -16,6 +16,7 @@ use futures::channel::oneshot;
 use parking_lot::Mutex;
 use rights::{Denial, Share, Shares};
 use txn::watch::{WatchError, WatchHandle};
+use types::frozen_words::held;
 use types::{KeyRange, planted};
 
 use super::check::Checks;
@@ -108,7 +109,7 @@ pub struct Permit {
 impl Hub {
     pub fn new(context: Arc<Context>) -> Arc<Self> {
         let (queue, state) = Default::default();
-        let watchers = Shares::new("etcd watches", context.config.max_watchers);
+        let watchers = Shares::new(held::ETCD_WATCHES, context.config.max_watchers);
         let pages = Pages::new(Arc::clone(&context));
         Arc::new(Self { pages, checks: Checks::new(Arc::clone(&context)), context, queue, watchers, state })
     }

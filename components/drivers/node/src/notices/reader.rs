@@ -18,6 +18,7 @@ use layer::{BoxFuture, LOCATE_TIMEOUT, Reply};
 use prost::Message;
 use proto::kvrpcpb;
 use proto::txn::{NoticeAnswer, NoticePoll};
+use types::frozen_words::HAS_NO_LAYER;
 use types::limits::MAX_KEY_BYTES;
 use types::{ColumnFamily, Instant, KeyRange, KeySet, RequestError, StoreId};
 
@@ -226,7 +227,7 @@ impl Reader {
         self.stores.remove(&store);
         self.find_gap();
         let cause = match error {
-            RequestError::Invalid { reason } if reason.contains("has no layer") => {
+            RequestError::Invalid { reason } if reason.contains(HAS_NO_LAYER) => {
                 format!("store {store} is of a release without watches, and needs an upgrade")
             }
             _ => format!("store {store}: {error}"),

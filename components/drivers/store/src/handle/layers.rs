@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use layer::slow::SlowLog;
 use layer::{Call, Layer, Led, Space, Tap, Wire};
+use types::frozen_words::HAS_NO_LAYER;
 use types::{ClusterKind, RegionId, RequestError, Responder};
 
 use super::{StoreHandle, WeakStoreHandle};
@@ -155,7 +156,7 @@ impl StoreHandle {
         match self.parts.layers.encoded() {
             Some(serve) => serve(call, responder),
             None if call.is_for_store() => self.poll_notices(&call.request, responder),
-            None => responder.respond(Err(RequestError::Invalid { reason: "the store has no layer".to_owned() })),
+            None => responder.respond(Err(RequestError::Invalid { reason: format!("the store {HAS_NO_LAYER}") })),
         }
     }
 

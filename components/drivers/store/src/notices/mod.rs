@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use prost::Message;
 use proto::txn::{NoticeAnswer, NoticePoll};
 use region::Role;
+use types::frozen_words::HAS_NO_LAYER;
 use types::limits::MAX_KEY_BYTES;
 use types::reserved::is_reserved;
 use types::{ColumnFamily, Instant, KeyRange, RequestError};
@@ -288,8 +289,8 @@ fn decode(bytes: &[u8]) -> Result<(ColumnFamily, KeyRange, NoticePoll), RequestE
         let range = KeyRange::new(poll.start_key.clone(), poll.end_key.clone());
         Some((ColumnFamily::from_number(poll.column_family)?, range, poll)).filter(|(_, range, _)| !range.is_empty())
     });
-    let reason = "the store has no layer, and the call is no poll for the notices of a range of raw keys";
-    decoded.ok_or_else(|| RequestError::Invalid { reason: reason.to_owned() })
+    let reason = format!("the store {HAS_NO_LAYER}, and the call is no poll for the notices of a range of raw keys");
+    decoded.ok_or_else(|| RequestError::Invalid { reason })
 }
 
 fn send(answers: impl IntoIterator<Item = (PollResponder, NoticeAnswer)>) {

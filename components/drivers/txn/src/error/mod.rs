@@ -10,6 +10,7 @@ mod watch;
 use bytes::Bytes;
 use proto::deadlock::WaitForEntry;
 use proto::kvrpcpb::{KeyError, LockInfo};
+use types::frozen_words::{LOCK_NOT_FOUND, LOCK_ROLLED_BACK};
 use types::range::HexKey;
 use types::{ErrorCode, ErrorKind, RequestError, Timestamp};
 
@@ -19,7 +20,7 @@ use crate::readable::ReadableKey;
 
 /// The texts with which a store reports a pessimistic lock that has expired, or was lost with its leader. Released
 /// clients search for these texts, so they never change.
-const LOST_LOCK: [&str; 2] = ["PessimisticLockNotFound", "PessimisticLockRolledBack"];
+const LOST_LOCK: [&str; 2] = [LOCK_NOT_FOUND, LOCK_ROLLED_BACK];
 
 /// Why an operation has failed. From a commit, every error but [`Undetermined`](Self::Undetermined) promises that the
 /// transaction is not committed and never will be.

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use proto::etcdserverpb as pb;
 use rights::{Denial, Shares};
 use tokio::time::sleep;
+use types::frozen_words::held;
 
 use super::needs::Check;
 use crate::access::{Access, Authorizer};
@@ -40,7 +41,7 @@ pub(super) struct Owners {
 impl Owners {
     /// Creates the checker, and starts a task that counts the leases until the current runtime ends.
     pub(super) fn start(front: Front, authorizer: &Authorizer, max_leases: usize) -> Self {
-        let leases = Shares::new("etcd leases", max_leases);
+        let leases = Shares::new(held::ETCD_LEASES, max_leases);
         authorizer.report(&leases);
         tokio::spawn(keep_count(front.clone(), authorizer.clone(), leases.clone()));
         Self { front, leases, allowed: Mutex::new((Instant::now(), BTreeSet::new())) }

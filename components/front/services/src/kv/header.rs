@@ -2,11 +2,12 @@
 //! in TiKV, because clients act on the first error.
 
 use proto::kvrpcpb::{ApiVersion, Context};
+use types::frozen_words::REQUEST_FOR_CLUSTER;
 use types::{ClusterId, PeerId, RegionEpoch, RegionId, RequestError, RequestHeader, StoreId, Term};
 
 /// The request was sent to the wrong cluster. This is no region error, because the client must not retry here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("request for cluster {requested} reached cluster {actual}: check the addresses of the coordinator")]
+#[error("{REQUEST_FOR_CLUSTER}{requested} reached cluster {actual}: check the addresses of the coordinator")]
 pub(super) struct WrongCluster {
     requested: ClusterId,
     actual: ClusterId,

@@ -10,6 +10,7 @@ use overview::watches::{StalledWatch, Watches};
 use parking_lot::Mutex;
 use rights::{Share, Shares};
 use tonic::Status;
+use types::frozen_words::held;
 
 use crate::access::Access;
 
@@ -50,7 +51,7 @@ pub(super) struct Place {
 
 impl Streams {
     pub(super) fn new(most: usize) -> Self {
-        Self(Arc::default(), Shares::new("watches", most))
+        Self(Arc::default(), Shares::new(held::WATCHES, most))
     }
 
     /// Adds a new stream to the list.

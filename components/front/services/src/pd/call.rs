@@ -5,6 +5,7 @@ use proto::pdpb::*;
 use proto::{keyspacepb, pdpb};
 use tonic::{Request, Response, Status};
 use types::ClusterId;
+use types::frozen_words::MISMATCH_CLUSTER_ID;
 
 use super::bridge::Bridge;
 use super::refusal::Refusal;
@@ -80,7 +81,7 @@ pub(super) fn check_cluster_id(asked: u64, cluster: ClusterId) -> Result<(), Sta
         return Ok(());
     }
     Err(Status::failed_precondition(format!(
-        "mismatch cluster id: the request is for cluster {asked}, this is cluster {cluster}; check the address"
+        "{MISMATCH_CLUSTER_ID}: the request is for cluster {asked}, this is cluster {cluster}; check the address"
     )))
 }
 

@@ -7,6 +7,7 @@ use proto::pdpb::*;
 use rights::Need;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
+use types::frozen_words::NOT_LEADER;
 
 use super::exchange::hold;
 use super::forward::Conversation;
@@ -63,7 +64,7 @@ macro_rules! pd {
                 if let Some(successor) = (self.successor)() {
                     let members = successor.get_members().await;
                     self.bridge.note_search();
-                    return members.map(Response::new).map_err(|error| Status::unavailable(format!("not leader: {error}")));
+                    return members.map(Response::new).map_err(|error| Status::unavailable(format!("{NOT_LEADER}: {error}")));
                 }
                 self.bridge.call(CoordinatorRequest::Members, request, stores::members).await
             }

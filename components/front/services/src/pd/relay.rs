@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tonic::Status;
 use tonic::transport::Channel;
 use types::ClusterId;
+use types::frozen_words::NOT_LEADER;
 
 /// How long a request waits for a leader that serves.
 const LEADER_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -142,5 +143,7 @@ impl Relay {
 
 /// Returns the error for a request that has reached no leader. Clients look for the words "not leader" in it.
 pub(crate) fn not_leader() -> Status {
-    Status::unavailable("not leader: this server reaches no leader of the coordinator; see `raftyard ctl coordinator`")
+    Status::unavailable(format!(
+        "{NOT_LEADER}: this server reaches no leader of the coordinator; see `raftyard ctl coordinator`"
+    ))
 }

@@ -11,6 +11,8 @@ use overview::poll::Settings;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::time::sleep;
+use types::frozen_words::NO_PATH;
+pub use types::frozen_words::NOT_HOSTED;
 use types::range::{HexKey, ReadableKey};
 use types::{RegionId, StoreId};
 
@@ -29,12 +31,6 @@ const COMMAND_PAUSE: Duration = Duration::from_millis(300);
 
 /// Most regions that are asked for at a time.
 const PAGE_REGIONS: usize = 1024;
-
-/// The error for an unknown path. A known path with an unknown id has another one.
-const NO_PATH: &str = "no such path";
-
-/// The answer of a store whose coordinator is a process of its own, for each of the coordinator's paths.
-pub const NOT_HOSTED: &str = "this store does not host the coordinator: give the coordinator's address";
 
 /// Longest text of a refusal that is shown.
 const MAX_MESSAGE_BYTES: usize = 2048;

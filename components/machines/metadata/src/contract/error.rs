@@ -2,6 +2,7 @@
 
 use placement::{ConfigError, PlacementError, ReportError, RuleError};
 use types::codec::DecodeError;
+use types::frozen_words::NOT_LEADER;
 use types::{ClusterKind, ErrorCode, InstanceId, RegionId, RequestError, StoreId, Term, Timestamp};
 
 use crate::contract::store_info::DISCONNECTED_AFTER;
@@ -14,7 +15,7 @@ use crate::contract::store_info::DISCONNECTED_AFTER;
 pub enum CoordinatorError {
     /// The coordinator does not lead, or has not loaded its state yet. Clients recognise the words "not leader" in the
     /// text.
-    #[error("not leader: the coordinator does not lead or is still loading, try again or ask another one")]
+    #[error("{NOT_LEADER}: the coordinator does not lead or is still loading, try again or ask another one")]
     NotLeader,
     /// A queue is full.
     #[error("coordinator is busy: {queue} is full; try again later")]

@@ -169,7 +169,7 @@ fn lock_key(
     let key = &mutation.key;
     let start_ts = Timestamp(request.start_version);
     let versions = context.versions();
-    let ended = |how| errors::abort(format!("transaction {start_ts} cannot lock key {}: {how}", HexKey(key)));
+    let ended = |how: &str| errors::abort(format!("transaction {start_ts} cannot lock key {}: {how}", HexKey(key)));
     if held.as_ref().is_some_and(|lock| lock.kind != Kind::Pessimistic) {
         return Err(ended("LockTypeNotMatch, the key is prewritten").into());
     }
@@ -178,7 +178,7 @@ fn lock_key(
     let history = context.history_for_write(row, start_ts)?;
     match history.own {
         Some(Outcome::Committed(_)) => return Err(ended("the transaction is committed").into()),
-        Some(Outcome::RolledBack) => return Err(ended(errors::LOCK_ROLLED_BACK).into()),
+        Some(Outcome::RolledBack) => return Err(ended(&errors::lock_rolled_back()).into()),
         None if held.is_none() && context.is_range_locked(key, request.range_lock) => {
             return Err(errors::range_locked(key, &request.primary_lock, start_ts).into());
         }

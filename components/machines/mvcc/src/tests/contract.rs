@@ -27,5 +27,5 @@ fn the_texts_that_act_as_codes_stay() {
     assert_eq!(get.context.unwrap().request_source, "raftyard_last_known");
     let lost = errors::pessimistic_lock_not_found(&Bytes::from("a"), Timestamp(1)).abort;
     assert!(lost.contains("PessimisticLockNotFound"), "{lost}");
-    assert!(errors::LOCK_ROLLED_BACK.contains("PessimisticLockRolledBack"));
+    assert!(errors::lock_rolled_back().contains("PessimisticLockRolledBack"));
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rights::{Holding, NamedPrefix, QuotaUsage};
+use types::frozen_words::held;
 use types::units::Size;
 
 use super::{Kind, NAMED, Problem, agree, capital, name};
@@ -60,9 +61,9 @@ fn shares(poll: &Poll) -> Vec<Problem> {
     }
     let problem = |(Holding { user, what, held, share }, stores): (&Holding, BTreeSet<u64>)| {
         let bound = match what.as_str() {
-            "watches" => "raise txn.max-watches",
-            "etcd watches" => "raise etcd.max-watchers",
-            "etcd leases" => {
+            held::WATCHES => "raise txn.max-watches",
+            held::ETCD_WATCHES => "raise etcd.max-watchers",
+            held::ETCD_LEASES => {
                 "let keys share a lease; `raftyard ctl etcd revoke USER` ends all its leases, with their keys"
             }
             _ => "spread its clients over more servers",

@@ -70,6 +70,7 @@ use services::pd::bridge::Bridge;
 use services::pd::compat::NO_ETCD;
 use services::pd::{PdServices, forward};
 use tonic::service::Routes;
+use types::frozen_words::NO_PATH;
 
 use super::Guard;
 use super::error::{Answer, HttpError, from_hex, refuse};
@@ -193,12 +194,12 @@ fn left_to_pd_server() -> Router<Bridge> {
 /// Where there is no path: gRPC's clients look for a status of their own.
 async fn unknown(request: Request) -> Response {
     let is_of_etcd = ["/etcdserverpb.", "/v3/"].iter().any(|prefix| request.uri().path().starts_with(prefix));
-    let reason = if is_of_etcd { NO_ETCD } else { "no such path" };
+    let reason = if is_of_etcd { NO_ETCD } else { NO_PATH };
     failure(request.headers(), &tonic::Status::unimplemented(reason))
 }
 
 fn no_path() -> HttpError {
-    refuse(StatusCode::NOT_FOUND, "no such path")
+    refuse(StatusCode::NOT_FOUND, NO_PATH)
 }
 
 fn bad(message: impl Display) -> HttpError {

@@ -78,6 +78,7 @@ use services::access::Authorizer;
 use slog::Logger;
 use tokio::net::TcpListener;
 use tonic::codegen::Service;
+use types::frozen_words::NO_PATH;
 use types::{ClusterId, RegionId, StoreId};
 
 pub use collection::CollectionStatus;
@@ -232,7 +233,7 @@ fn router(source: Arc<dyn StatusSource>, others: Router) -> Router {
         .method_not_allowed_fallback(async || refuse(StatusCode::METHOD_NOT_ALLOWED, "use GET"))
         .route("/log-level", log_level::methods())
         .merge(others)
-        .fallback(async || refuse(StatusCode::NOT_FOUND, "no such path"))
+        .fallback(async || refuse(StatusCode::NOT_FOUND, NO_PATH))
 }
 
 async fn status(State(source): Source, Extension(authorizer): Extension<Authorizer>, uri: Uri) -> Json<Value> {

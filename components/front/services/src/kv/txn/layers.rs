@@ -13,6 +13,7 @@ use proto::txn::layers_server::Layers;
 use proto::txn::{HelloRequest, HelloResponse, LayerRequest, LayerResponse, NoticePoll};
 use rights::{Keys, Need};
 use tonic::{Request, Response, Status};
+use types::frozen_words::HAS_NO_LAYER;
 use types::{ClusterKind, RequestError, Responder};
 
 use super::messages::describe;
@@ -122,7 +123,7 @@ fn authorize_poll(access: &Access, request: &LayerRequest) -> Result<(), Request
 
 fn decode(request: LayerRequest) -> Result<mvcc::Request, RequestError> {
     if request.layer != Mvcc::NAME {
-        let reason = format!("this store has no layer {:?}: a server has only {:?}", cut(&request.layer), Mvcc::NAME);
+        let reason = format!("this store {HAS_NO_LAYER} {:?}: a server has only {:?}", cut(&request.layer), Mvcc::NAME);
         return Err(RequestError::Invalid { reason });
     }
     Ok(mvcc::Request::decode(request.request)?)
