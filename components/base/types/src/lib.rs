@@ -17,6 +17,7 @@ pub mod descriptor;
 pub mod entry;
 pub mod epoch;
 pub mod error;
+pub mod etcd_keys;
 pub mod frozen_words;
 pub mod groups;
 pub mod hex;

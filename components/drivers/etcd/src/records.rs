@@ -8,28 +8,27 @@ use mvcc::seals::{self, FORMAT, FORMAT_WITH_REVISION};
 use prost::encoding::{decode_varint, encode_varint};
 use proto::etcdserverpb::KeyValue;
 use txn::Versioned;
-use types::{KeyRange, successor};
+use types::{KeyRange, etcd_keys, successor};
 
 use crate::revision;
 
 /// The prefix of all keys that the gateway stores. No other program may write there.
-pub const PREFIX: &[u8] = b"etcd/";
+pub const PREFIX: &[u8] = etcd_keys::ALL;
 /// The longest key of a client. It leaves room for the prefixes that the records of a lease add to the key.
 pub const MAX_KEY_BYTES: usize = 8000;
 
 /// The key that holds the revision of the last Compact (E8).
-pub const COMPACTED: Bytes = Bytes::from_static(b"etcd/compacted");
-/// The key that holds the id of the cluster whose TSO gave the stored revisions, and the revision at which the first
-/// gateway began. Another id shows that the keys are a copy (E9).
-pub const OWNER: Bytes = Bytes::from_static(b"etcd/id");
+pub const COMPACTED: Bytes = Bytes::from_static(etcd_keys::COMPACTED);
+/// The key that names the cluster whose TSO gave the stored revisions. Another id shows that the keys are a copy (E9).
+pub const OWNER: Bytes = Bytes::from_static(etcd_keys::OWNER);
 /// The key that exists while the restore of an etcd snapshot is unfinished. It holds the id of that restore (M2).
-pub const RESTORING: Bytes = Bytes::from_static(b"etcd/restoring");
+pub const RESTORING: Bytes = Bytes::from_static(etcd_keys::RESTORING);
 /// The prefix of the clients' keys.
-pub const KEYS: &[u8] = mvcc::history::PREFIX;
+pub const KEYS: &[u8] = etcd_keys::KEYS;
 /// The prefix of the records of leases.
-pub const LEASES: Bytes = Bytes::from_static(seals::LEASES);
+pub const LEASES: Bytes = Bytes::from_static(etcd_keys::LEASES);
 /// The prefix of the member list, which maps the id of a store to the URL of its gateway.
-pub const MEMBERS: &[u8] = b"etcd/m/";
+pub const MEMBERS: &[u8] = etcd_keys::MEMBERS;
 
 /// The placeholder for the revision of a transaction's own writes, until it commits. It sorts after every revision.
 pub const OWN: i64 = i64::MAX;

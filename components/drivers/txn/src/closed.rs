@@ -6,11 +6,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rights::{DENIED, SPACES};
-use types::KeyRange;
+use types::{KeyRange, etcd_keys};
 
 use crate::error::Error;
 
-const ETCD: &str = "etcd/";
 /// The default of `txn.lease-prefix`. A client whose leases lie in a key space of its own does not learn the servers'
 /// setting, so it assumes this default.
 const USUAL_LEASES: &str = "raftyard/leases/";
@@ -23,7 +22,7 @@ impl Closed {
     pub fn new(lease_prefix: Option<&Bytes>) -> Self {
         let is_space = |prefix: &&Bytes| prefix.starts_with(SPACES.as_bytes());
         let leases = lease_prefix.map(|own| if is_space(&own) { USUAL_LEASES.into() } else { own.clone() });
-        let mut prefixes = vec![Bytes::from(ETCD), Bytes::from(SPACES)];
+        let mut prefixes = vec![Bytes::from(etcd_keys::ALL), Bytes::from(SPACES)];
         prefixes.extend(leases.filter(|prefix| !prefix.is_empty()));
         prefixes.sort();
         Self(prefixes.into())

@@ -20,10 +20,9 @@ use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
-use mvcc::{history, seals};
 use parking_lot::Mutex;
 use rights::{SPACES, named_space_of};
-use types::{Instant, KeyRange, Timestamp, planted};
+use types::{Instant, KeyRange, Timestamp, etcd_keys, planted};
 use xxhash_rust::xxh3::xxh3_128;
 
 /// The shortest time to live of a lease.
@@ -38,9 +37,6 @@ const MAX_SHARED_LEASES: usize = 256;
 const MAX_SHARED_KEYS: usize = 1000;
 /// The format version, which is the first byte of each value that has fields.
 const VERSION: u8 = 1;
-/// In a ticket (see `Records::ticket`), this replaces `etcd/k/`, the prefix of the etcd port's keys. Both have the same
-/// length.
-const TICKET: &[u8] = b"etcd/t/";
 
 /// The name of a lease in the whole cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -152,7 +148,7 @@ impl Records {
     /// (X16). Only the etcd port's prefix has tickets. In another space, a user could forge a ticket for a key of that
     /// port.
     pub fn has_tickets(&self) -> bool {
-        self.prefix == seals::LEASES
+        self.prefix == etcd_keys::LEASES
     }
 
     /// Returns the key of a *ticket*, `k/id/etcd/t/KEY`: an entry that is written ahead of a put, and says that
@@ -161,18 +157,19 @@ impl Records {
         if !self.has_tickets() {
             return None;
         }
-        let key = key.strip_prefix(history::PREFIX)?;
-        Some(self.key(&[b"k/", &id.0.to_be_bytes(), TICKET, key]))
+        let key = key.strip_prefix(etcd_keys::KEYS)?;
+        Some(self.key(&[b"k/", &id.0.to_be_bytes(), etcd_keys::TICKET, key]))
     }
 
     /// Parses the key of an entry or a ticket. Returns `None` if the key is too short.
     pub(crate) fn entry(&self, name: &Bytes) -> Option<Entry> {
         let (id, key) = name.get(self.prefix.len() + "k/".len()..)?.split_first_chunk()?;
-        let of_ticket = key.strip_prefix(TICKET).filter(|_| self.has_tickets() && !planted!("revoke-needs-ownership"));
+        let of_ticket =
+            key.strip_prefix(etcd_keys::TICKET).filter(|_| self.has_tickets() && !planted!("revoke-needs-ownership"));
         Some(Entry {
             name: name.clone(),
             lease: LeaseId(u64::from_be_bytes(*id)),
-            key: of_ticket.map_or_else(|| name.slice_ref(key), |key| [history::PREFIX, key].concat().into()),
+            key: of_ticket.map_or_else(|| name.slice_ref(key), |key| [etcd_keys::KEYS, key].concat().into()),
             is_ticket: of_ticket.is_some(),
         })
     }

@@ -7,22 +7,18 @@
 use std::collections::BTreeMap;
 
 use proto::txn::HistoryPart;
-use types::{SafePoints, Timestamp};
+use types::{SafePoints, Timestamp, etcd_keys};
 
-/// The prefix of etcd's keys. It is shorter than the 8 bytes after which the key encoding inserts a marker, so the
-/// encoded keys (rows) begin with it too.
-pub const PREFIX: &[u8] = b"etcd/k/";
-const END: &[u8] = b"etcd/k0";
 /// The age of a version is rounded down to this number of leading bits. So a `HistorySize` has few parts, and its
 /// resolution is finest for young versions.
 const AGE_BITS: u32 = 4;
 
-/// Returns whether all keys of a range of plain keys have the prefix.
+/// Returns whether all keys of a range of plain keys are keys of etcd's clients.
 pub fn encloses(start: &[u8], end: &[u8]) -> bool {
-    start.starts_with(PREFIX) && !end.is_empty() && end <= END
+    start.starts_with(etcd_keys::KEYS) && !end.is_empty() && end <= etcd_keys::KEYS_END
 }
 
-/// Returns the oldest timestamp at which some keys may be read. `is_kept` says whether all of them have the prefix.
+/// Returns the oldest timestamp at which some keys may be read. `is_kept` says whether all of them are keys of etcd's clients.
 pub fn oldest(points: SafePoints, is_kept: bool) -> Timestamp {
     if is_kept { points.oldest_kept() } else { points.txn }
 }

@@ -10,11 +10,8 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use prost::encoding::decode_varint;
-use types::{Timestamp, planted};
+use types::{Timestamp, etcd_keys, planted};
 
-/// The prefix of the records of the etcd port's leases. Only the values of that port name their lease, so only these
-/// leases have tickets.
-pub const LEASES: &[u8] = b"etcd/l/";
 /// The first byte of a stored value of the etcd port. This byte never occurs in UTF-8, so no text is mistaken for such
 /// a value.
 pub const FORMAT: u8 = 0xF8;
@@ -37,7 +34,7 @@ pub fn lease_in(value: &[u8]) -> Option<u64> {
 /// Returns whether a stored pair of the etcd port has the format with a mod revision, which release 0.4 cannot read
 /// (M3).
 pub fn has_revision(key: &[u8], value: &[u8]) -> bool {
-    value.first() == Some(&FORMAT_WITH_REVISION) && key.starts_with(crate::history::PREFIX)
+    value.first() == Some(&FORMAT_WITH_REVISION) && key.starts_with(etcd_keys::KEYS)
 }
 
 /// The seals of a store. They only rise. The table is allocated when the first seal is raised.

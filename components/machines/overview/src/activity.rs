@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use rights::{ETCD_KEYS, Holding};
 use serde::{Deserialize, Serialize};
+use types::etcd_keys;
 use types::range::is_unprintable;
 
 use crate::answers::HexBytes;
@@ -42,7 +43,7 @@ pub fn prefix_below(parent: usize, key: &[u8]) -> Option<&[u8]> {
 
 /// The bytes in front of a key's first level: the prefixes of etcd's clients count as that level.
 pub fn root_bytes(key: &[u8]) -> usize {
-    [ETCD_KEYS, &b"etcd/"[..]].into_iter().find(|root| key.starts_with(root)).map_or(0, <[u8]>::len)
+    [ETCD_KEYS, etcd_keys::ALL].into_iter().find(|root| key.starts_with(root)).map_or(0, <[u8]>::len)
 }
 
 /// A prefix or a key as printable text: `orders/`, `table stock`, `etcd /app/`, or `(no prefix)`.

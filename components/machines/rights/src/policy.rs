@@ -6,7 +6,7 @@ use std::fmt;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use types::{KeyRange, successor};
+use types::{KeyRange, etcd_keys, successor};
 
 use crate::need::Keys;
 use crate::secret::{Password, Secret};
@@ -22,7 +22,7 @@ pub const DEFAULT_SPACE: &str = "default";
 /// The other spaces lie below this prefix.
 pub const SPACES: &str = "raftyard/spaces/";
 /// The keys of the etcd port are stored below this prefix.
-pub const ETCD_KEYS: &[u8] = b"etcd/k/";
+pub const ETCD_KEYS: &[u8] = etcd_keys::KEYS;
 
 /// Who may do what.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -227,7 +227,11 @@ impl Policy {
 
     /// The ranges whose records the servers act on.
     pub(crate) fn closed(&self) -> Vec<KeyRange> {
-        self.lease_prefix.iter().flat_map(|leases| ["etcd/", "raftyard/", leases]).map(KeyRange::prefix).collect()
+        self.lease_prefix
+            .iter()
+            .flat_map(|leases| [etcd_keys::ALL, b"raftyard/", leases.as_bytes()])
+            .map(KeyRange::prefix)
+            .collect()
     }
 
     /// The stored keys of a scope. `None` for an unknown space.

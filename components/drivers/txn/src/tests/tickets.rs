@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use mvcc::{Request, seals};
 use observe::{LeaseMetrics, Registry};
-use types::{ClusterId, KeyRange, StoreId};
+use types::{ClusterId, KeyRange, StoreId, etcd_keys};
 
 use super::leases::begin;
 use super::world::{Fate, SECOND, World};
@@ -17,7 +17,7 @@ const ID: LeaseId = LeaseId(7);
 
 fn world() -> (World, Leases) {
     let mut world = World::new(&["etcd/l/"]);
-    let leases = Leases::new(&world.shared.client(), ClusterId(1), seals::LEASES.into());
+    let leases = Leases::new(&world.shared.client(), ClusterId(1), etcd_keys::LEASES.into());
     world.run(leases.grant_to(ID, 3600 * SECOND, &[])).unwrap();
     (world, leases)
 }

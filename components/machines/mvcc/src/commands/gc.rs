@@ -15,10 +15,10 @@
 use bytes::Bytes;
 use layer::{Step, Turn, WriteBatch};
 use proto::txn::{RegionGcRequest, RegionGcResponse};
-use types::{ColumnFamily, KeyRange, Timestamp, planted};
+use types::{ColumnFamily, KeyRange, Timestamp, etcd_keys, planted};
 
 use crate::context::{Context, Evaluated};
-use crate::history::{self, HistorySize};
+use crate::history::HistorySize;
 use crate::key;
 use crate::record::{Kind, Record};
 use crate::versions::{parts, pass};
@@ -201,7 +201,7 @@ impl GcPass {
             }
             let bytes = stored.len() + value.len();
             self.response.read_bytes += bytes as u64;
-            let is_kept = row.starts_with(history::PREFIX) && !planted!("sweep-ignores-history");
+            let is_kept = row.starts_with(etcd_keys::KEYS) && !planted!("sweep-ignores-history");
             let state = self.row.get_or_insert_with(|| Row {
                 row: Bytes::copy_from_slice(row),
                 safe_point: if is_kept { self.history_point } else { safe_point },

@@ -40,7 +40,7 @@ use layer::{Access, Call, Layer, Local, ReadError, Room, Step, Turn};
 use observe::metrics::txn::Conflict;
 use proto::kvrpcpb::{self, KeyError};
 use proto::txn::{self, DetectResponse, WaitsResponse};
-use types::{Instant, RegionDescriptor, RequestError, Responder, Term};
+use types::{Instant, RegionDescriptor, RequestError, Responder, Term, etcd_keys};
 
 use self::at_replica::AtReplica;
 pub use self::pessimistic::LOCKS_ONCE_SOURCE;
@@ -68,7 +68,7 @@ impl Layer for Mvcc {
     /// (E5). The prefix is shorter than the 8 bytes after which the key encoding inserts a marker, so rows begin with
     /// it too.
     fn is_costly_border(row: &[u8]) -> bool {
-        row.starts_with(b"etcd/")
+        row.starts_with(etcd_keys::ALL)
     }
 
     fn begin(&self, region: &RegionDescriptor, _: Term) -> Memory {

@@ -6,12 +6,11 @@ use proto::kvrpcpb::write_conflict::Reason;
 use proto::kvrpcpb::{
     self, BatchGetRequest, BatchGetResponse, GetRequest, GetResponse, IsolationLevel, KeyError, KvPair,
 };
-use types::Timestamp;
+use types::{Timestamp, etcd_keys};
 
 use super::progress::CommandProgress;
 use crate::context::{Context, Evaluated, Stop};
 use crate::errors::{self, ConflictingWrite};
-use crate::history;
 use crate::record::Lock;
 use crate::versions::Version;
 
@@ -139,7 +138,7 @@ pub(super) fn only(error: &KeyError) -> Vec<KvPair> {
 
 pub(super) fn get(context: Context<'_>, request: &GetRequest, row: &[u8]) -> Evaluated<GetResponse> {
     let reader = Reader::new(request.version, request.context.as_ref(), request.need_commit_ts);
-    context.check_read(reader.at, request.key.starts_with(history::PREFIX))?;
+    context.check_read(reader.at, request.key.starts_with(etcd_keys::KEYS))?;
     Ok(Step::Answer(match reader.read(context, row, &request.key)? {
         Some(KvPair { error, value, commit_ts, .. }) => GetResponse {
             error,
@@ -158,7 +157,7 @@ pub(super) fn batch_get(
 ) -> Evaluated<BatchGetResponse> {
     let reader = Reader::new(request.version, request.context.as_ref(), request.need_commit_ts);
     let reader = Reader { needs_start_ts: request.need_start_ts, ..reader };
-    context.check_read(reader.at, request.keys.iter().all(|key| key.starts_with(history::PREFIX)))?;
+    context.check_read(reader.at, request.keys.iter().all(|key| key.starts_with(etcd_keys::KEYS)))?;
     for (row, key) in progress.rows.iter().zip(&request.keys).skip(progress.done) {
         if context.turn.is_slice_over() {
             return Ok(Step::More);
