@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use futures::TryStreamExt;
 use layer::in_parallel;
+use txn::BatchSize;
 use types::limits::MAX_KEY_BYTES;
 use types::range::ReadableKey;
 use types::{ClusterKind, ColumnFamily, KeyRange};
@@ -14,16 +15,9 @@ use crate::meter::{Meter, Pace};
 /// How often one batch may end with an unknown outcome.
 const MAX_UNKNOWN: usize = 8;
 
-/// The bounds of a batch, and the batches of one caller that are under way. A larger pair goes alone.
-struct Batching {
-    pairs: usize,
-    bytes: usize,
-    batches: usize,
-}
-
-const RAW: Batching = Batching { pairs: 8192, bytes: 1 << 20, batches: 4 };
-/// Such a transaction fits one request, so as a rule it commits in one phase and leaves no lock behind.
-const TRANSACTIONAL: Batching = Batching { pairs: 512, bytes: 192 << 10, batches: 8 };
+/// The limit of a batch, and the most batches of one caller that are under way.
+const RAW: (BatchSize, usize) = (BatchSize { pairs: 8192, bytes: 1 << 20 }, 4);
+const TRANSACTIONAL: (BatchSize, usize) = (BatchSize::ONE_REQUEST, 8);
 
 /// The writer of one restore or import.
 pub(crate) struct Loader<'a> {
@@ -50,28 +44,18 @@ impl Loader<'_> {
         pairs: &mut (dyn Iterator<Item = EndingPair> + Send),
         is_delete: bool,
     ) -> Result<()> {
-        let limits = if self.cluster.kind() == ClusterKind::Raw { RAW } else { TRANSACTIONAL };
-        let mut pairs = pairs.peekable();
-        let next = || {
-            let first = pairs.next()?;
-            let mut bytes = size(&first.0);
-            let mut batch = vec![first];
-            while batch.len() < limits.pairs
-                && let Some(pair) = pairs.next_if(|pair| bytes + size(&pair.0) <= limits.bytes)
-            {
-                bytes += size(&pair.0);
-                batch.push(pair);
-            }
-            Some(async move {
-                self.pace.pass(bytes as u64).await;
-                let (pairs, ends_ms): (Vec<Pair>, Vec<u64>) = batch.into_iter().unzip();
-                let ends_ms = if ends_ms.iter().any(|end| *end > 0) { &ends_ms[..] } else { &[] };
-                self.write_batch(Batch { family, pairs: &pairs, ends_ms, is_delete }).await?;
-                self.meter.add(bytes as u64, 0);
-                Ok(())
-            })
+        let (limit, parallel) = if self.cluster.kind() == ClusterKind::Raw { RAW } else { TRANSACTIONAL };
+        let write = |batch: Vec<EndingPair>| async move {
+            let (pairs, ends_ms): (Vec<Pair>, Vec<u64>) = batch.into_iter().unzip();
+            let bytes = pairs.iter().map(size).sum::<usize>() as u64;
+            self.pace.pass(bytes).await;
+            let ends_ms = if ends_ms.iter().any(|end| *end > 0) { &ends_ms[..] } else { &[] };
+            self.write_batch(Batch { family, pairs: &pairs, ends_ms, is_delete }).await?;
+            self.meter.add(bytes, 0);
+            Ok(())
         };
-        in_parallel(limits.batches, std::iter::from_fn(next)).try_collect().await
+        let mut batches = limit.cut(pairs, |(pair, _)| BatchSize::of_pair(size(pair)));
+        in_parallel(parallel, std::iter::from_fn(|| batches.next().map(write))).try_collect().await
     }
 
     async fn write_batch(&self, mut rest: Batch<'_>) -> Result<()> {

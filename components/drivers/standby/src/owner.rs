@@ -15,7 +15,7 @@ use futures::TryStreamExt;
 use layer::in_parallel;
 use parking_lot::Mutex;
 use txn::watch::Hold;
-use txn::{Isolation, Transaction, TxnOptions};
+use txn::{BatchSize, Isolation, Transaction, TxnOptions};
 use types::{ClusterRole, RoleChange, Timestamp, planted};
 
 use crate::record::{KEY, Record, Torn};
@@ -24,11 +24,7 @@ use crate::site::{Error, Result, Site, retry};
 /// The lifetime of the hold (a service GC safe point) on a torn standby's last consistent state. A long time costs no
 /// space, because nothing is written while no replicator runs.
 const FALLBACK_TIME: Duration = Duration::from_secs(30 * 24 * 3600);
-/// The most keys and bytes in one transaction of a full sync. Such a transaction fits one request, so it usually
-/// commits in one phase.
-const BATCH_KEYS: usize = 512;
-const BATCH_BYTES: usize = 192 << 10;
-/// The most such transactions that run at a time.
+/// The most transactions of a full sync that run at a time.
 const BATCHES: usize = 8;
 
 /// A key with its new value, or with `None` for a delete.
@@ -145,23 +141,12 @@ impl<'a> Owner<'a> {
     }
 
     /// Writes changes in several small transactions, without the record. The committed record must be torn.
-    pub(crate) async fn load(&self, mut writes: &[Write]) -> Result<()> {
+    pub(crate) async fn load(&self, writes: &[Write]) -> Result<()> {
         assert!(!self.role().is_consistent(), "M13: only a torn standby takes writes without a checkpoint");
-        let mut batches = Vec::new();
-        while !writes.is_empty() {
-            let (mut count, mut bytes) = (0, 0);
-            for (key, value) in writes.iter().take(BATCH_KEYS) {
-                bytes += key.len() + value.as_ref().map_or(0, Bytes::len);
-                if bytes > BATCH_BYTES {
-                    break;
-                }
-                count += 1;
-            }
-            let batch;
-            (batch, writes) = writes.split_at(usize::max(count, 1));
-            batches.push(self.write(batch, None));
-        }
-        in_parallel(BATCHES, batches.into_iter()).try_collect::<Vec<_>>().await.map(drop)
+        let size = |(key, value): &Write| BatchSize::of_pair(key.len() + value.as_ref().map_or(0, Bytes::len));
+        let batches = Vec::from_iter(BatchSize::ONE_REQUEST.cut(writes.iter().cloned(), size));
+        let commits = Vec::from_iter(batches.iter().map(|batch| self.write(batch, None)));
+        in_parallel(BATCHES, commits.into_iter()).try_collect::<Vec<_>>().await.map(drop)
     }
 
     /// Commits one transaction under this owner's epoch, and returns its commit timestamp.

@@ -26,6 +26,7 @@
 //! them `cluster` and `oracle`.
 
 pub mod api;
+mod batches;
 mod claims;
 mod client;
 mod closed;
@@ -61,6 +62,7 @@ mod transaction;
 mod typed;
 pub mod watch;
 
+pub use batches::{BatchSize, Batches};
 pub use claims::{judge_ownerships, without_freed};
 pub use client::{Client, HeldLock};
 pub use consumer::Consumer;

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures::TryStreamExt;
 use layer::in_parallel;
 use proto::etcdserverpb::KeyValue;
-use txn::{Client, LeaseId, LeaseRecords, Transaction, VersionScan};
+use txn::{BatchSize, Client, LeaseId, LeaseRecords, Transaction, VersionScan};
 use types::range::ReadableKey;
 use types::{ClusterId, Timestamp};
 
@@ -27,8 +27,7 @@ use crate::{adoption, revision};
 /// has passed that revision.
 const MAX_LEAD: Duration = Duration::from_secs(60);
 /// The most pairs and bytes in one transaction. A larger pair gets a transaction of its own.
-const BATCH_PAIRS: usize = 512;
-const BATCH_BYTES: u64 = 512 << 10;
+const BATCH: BatchSize = BatchSize { pairs: 512, bytes: 512 << 10 };
 /// The most transactions that run at a time.
 const BATCHES: usize = 8;
 /// How often a transaction is repeated after an unknown outcome.
@@ -56,14 +55,26 @@ pub enum RestoreError {
 }
 
 /// The stored pairs for one transaction. `bytes` counts only the keys and values of the file, without lease records.
+#[derive(Default)]
 struct Batch {
     pairs: Vec<(Bytes, Bytes)>,
     bytes: u64,
 }
 
 impl Batch {
-    fn has_room_for(&self, other: &Self) -> bool {
-        self.pairs.len() + other.pairs.len() <= BATCH_PAIRS && self.bytes + other.bytes <= BATCH_BYTES
+    /// Returns the size of a part of a batch. An error counts as a full batch, so it comes alone.
+    fn size(part: &Result<Self, FileError>) -> BatchSize {
+        part.as_ref().map_or(BATCH, |part| BatchSize { pairs: part.pairs.len(), bytes: part.bytes as usize })
+    }
+
+    fn join(parts: Vec<Result<Self, FileError>>) -> Result<Self, FileError> {
+        let mut batch = Self::default();
+        for part in parts {
+            let Self { pairs, bytes } = part?;
+            batch.pairs.extend(pairs);
+            batch.bytes += bytes;
+        }
+        Ok(batch)
     }
 }
 
@@ -134,11 +145,11 @@ impl<'a> Restore<'a> {
     pub async fn clear(&self) -> Result<(), RestoreError> {
         let mut rest = Some(records::keys_and_leases());
         while let Some(range) = rest {
-            let scan = VersionScan { limit: BATCHES * BATCH_PAIRS, is_backward: false, keys_only: true };
+            let scan = VersionScan { limit: BATCHES * BATCH.pairs, is_backward: false, keys_only: true };
             let (page, beyond) =
                 self.client.snapshot(self.client.timestamp().await?).scan_versioned(range, scan).await?;
             let deletes = Vec::from_iter(
-                page.chunks(BATCH_PAIRS)
+                page.chunks(BATCH.pairs)
                     .map(|part| self.write(move |txn| part.iter().for_each(|pair| txn.delete(&pair.key)))),
             );
             in_parallel(BATCHES, deletes.into_iter()).try_collect::<()>().await?;
@@ -227,19 +238,8 @@ impl<'a> Restore<'a> {
             let pairs = attachment.into_iter().flatten().chain([(key, value)]).collect();
             Batch { pairs, bytes: (pair.key.len() + pair.value.len()) as u64 }
         };
-        let mut parts =
-            self.file.leases.iter().map(grant).chain(self.file.pairs().map(move |pair| pair.map(&put))).peekable();
-        std::iter::from_fn(move || {
-            Some(parts.next()?.map(|mut batch: Batch| {
-                while let Some(Ok(part)) =
-                    parts.next_if(|part| part.as_ref().is_ok_and(|part| batch.has_room_for(part)))
-                {
-                    batch.pairs.extend(part.pairs);
-                    batch.bytes += part.bytes;
-                }
-                batch
-            }))
-        })
+        let parts = self.file.leases.iter().map(grant).chain(self.file.pairs().map(move |pair| pair.map(&put)));
+        BATCH.cut(parts, Batch::size).map(Batch::join)
     }
 }
 
