@@ -1,8 +1,8 @@
 //! Cuts a long run of writes into batches, of which each becomes one transaction or one request.
 //!
 //! For example, a restore has a million pairs. One transaction cannot hold them, and a transaction for each pair would
-//! take hours. Restores, imports and the full sync of a standby all cut their pairs here. Each of them has its own guard
-//! against a batch that arrives late.
+//! take hours. Restores, imports and the full sync of a standby all cut their pairs here. Each of them has its own
+//! guard against a batch that arrives late.
 
 use std::iter::Peekable;
 

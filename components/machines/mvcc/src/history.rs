@@ -18,7 +18,8 @@ pub fn encloses(start: &[u8], end: &[u8]) -> bool {
     start.starts_with(etcd_keys::KEYS) && !end.is_empty() && end <= etcd_keys::KEYS_END
 }
 
-/// Returns the oldest timestamp at which some keys may be read. `is_kept` says whether all of them are keys of etcd's clients.
+/// Returns the oldest timestamp at which some keys may be read. `is_kept` says whether all of them are keys of etcd's
+/// clients.
 pub fn oldest(points: SafePoints, is_kept: bool) -> Timestamp {
     if is_kept { points.oldest_kept() } else { points.txn }
 }

@@ -5,8 +5,8 @@
 //! lease, the server would fall so far behind that the client gives its leases up.
 //!
 //! A request may share only a renewal that has begun after the request has reached the server. A client counts a
-//! lease's time from the moment at which it has sent the request. So with an earlier renewal, the lease would end before
-//! its owner expects that (F1).
+//! lease's time from the moment at which it has sent the request. So with an earlier renewal, the lease would end
+//! before its owner expects that (F1).
 
 use std::collections::BTreeMap;
 

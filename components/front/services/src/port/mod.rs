@@ -12,7 +12,7 @@
 //! - A call ends when its client resets it, when its connection ends, or at its `grpc-timeout`.
 //! - Only a call that the port's [`Shortcut`] takes does work in the task of its connection (E20).
 //!
-//! Reading order: `authority`, `deadline`, `tasks`, and this file.
+//! Reading order: `authority`, `deadline`, `tasks`, `http2`, and this file.
 
 /// The methods of an `AsyncWrite` that gives all writes to one of its fields.
 macro_rules! pass_writes_to {

@@ -6,10 +6,10 @@
 //! that memory, it ends the connection after some thousand small frames, with all calls that run there.
 //!
 //! So this module turns that limit off, and bounds the memory in another way. After some hundred small frames, the
-//! reader of the socket stops ([`frames`]). The connection then copies the unread frames of each request into one buffer
-//! ([`body`]), and lets the reader go on. The client gets its window back only when the call reads those bytes. So the
-//! windows alone bound the memory, whatever size the frames have. hyper cannot do that: it gives the window back as
-//! soon as a frame leaves `h2`.
+//! reader of the socket stops ([`frames`]). The connection then copies the unread frames of each request into one
+//! buffer ([`body`]), and lets the reader go on. The client gets its window back only when the call reads those bytes.
+//! So the windows alone bound the memory, whatever size the frames have. hyper cannot do that: it gives the window back
+//! as soon as a frame leaves `h2`.
 //!
 //! The reader never waits for a call, because pings, resets and window updates come through the same socket.
 

@@ -123,8 +123,8 @@ fn await_recovery(simulation: &mut Simulation) -> Result<(), Wrong> {
     Ok(())
 }
 
-/// The person follows the last advice of `ctl recover`: turn the etcd port off, reset it, and turn it on. A recovery may
-/// lose the records of a lease and keep its keys. Without the reset such a key stays for ever, and blocks its lock.
+/// The person follows the last advice of `ctl recover`: turn the etcd port off, reset it, and turn it on. A recovery
+/// may lose the records of a lease and keep its keys. Without the reset such a key stays for ever, and blocks its lock.
 fn reset_etcd_port(simulation: &mut Simulation) -> Result<(), Wrong> {
     simulation.clients.reset_etcd_port();
     simulation.until(LIVENESS_BOUND, "the etcd port is reset", |simulation| {
