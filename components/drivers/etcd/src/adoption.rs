@@ -1,8 +1,9 @@
 //! *Adoption*: before an etcd gateway serves, it makes sure that the stored revisions belong to this cluster (E9).
 //!
-//! A restore gives all keys new timestamps. The waiters of a lock would lose their order, and a resumed watch would
-//! miss deletes. So the key `etcd/id` names the cluster. A gateway that finds another id there revokes all leases,
-//! compacts to the present, and writes its own id.
+//! An etcd revision is derived from a commit timestamp, and a restore of a backup gives all keys new timestamps. The
+//! waiters of an etcd lock would lose their order, and a resumed watch would miss deletes. So the key `etcd/id`
+//! (`OWNER`) names the cluster. A gateway that finds another id there revokes all leases, compacts to the present, and
+//! writes its own cluster's id.
 //!
 //! This file also keeps the member list, which has the URL of each gateway.
 
@@ -29,8 +30,8 @@ const UNFINISHED_RESTORE: &str = "the restore of an etcd snapshot is not finishe
 pub async fn step(context: &Context) -> Result<Option<i64>, txn::Error> {
     let cluster = context.config.cluster.0 as i64;
     let body = |txn: Transaction| async move {
-        // Each step reads this key, and so conflicts with the end of the adoption. A slow gateway therefore cannot
-        // revoke leases after a quick one has begun to serve.
+        // Each step reads `OWNER`, and so conflicts with the last step of another gateway, which writes that key. A
+        // slow gateway therefore cannot revoke leases after a quick one has begun to serve.
         let record = txn.get(OWNER).await?;
         if txn.get(RESTORING).await?.is_some() {
             return Err(txn::Error::Aborted { reason: UNFINISHED_RESTORE.to_owned() });
@@ -43,8 +44,8 @@ pub async fn step(context: &Context) -> Result<Option<i64>, txn::Error> {
         if let Some(([_, origin], _)) = owner.filter(|([owner, _], _)| *owner == cluster) {
             return Ok(Some(origin));
         }
-        // Without the key, revoke nothing. Either the cluster is new, or a recovery has lost the key, and then other
-        // gateways may be serving the leases.
+        // If `OWNER` is absent, revoke nothing. Either the cluster is new, or a recovery after a lost quorum has lost
+        // that key, and then other gateways may be serving the leases.
         if record.is_none() {
             txn.put(OWNER, records::encode_numbers([cluster, present]));
             return Ok(None);
@@ -134,7 +135,8 @@ pub async fn reset(client: &Client) -> Result<bool, txn::Error> {
 }
 
 /// Deletes each key that has a lease. An adoption finds such keys only by the records of their leases, which a restore
-/// or a recovery may have removed. No gateway may run during this call.
+/// or a recovery may have removed. No gateway may run during this call, because the keys of its living leases would be
+/// deleted too.
 ///
 /// # Errors
 /// Fails with the errors of a transaction. The call may then be repeated.

@@ -48,7 +48,8 @@ pub fn txn(request: &TxnRequest, max_operations: usize) -> Result<(), Error> {
     Writes::of(&request.failure).map(drop)
 }
 
-/// Checks the number of operations, and each operation. A nested Txn may have as many as its parent has left.
+/// Checks the number of operations, and each operation. The limit of a nested Txn is its parent's limit, minus the
+/// length of the parent's longest list of compares or operations.
 fn operations(request: &TxnRequest, most: usize) -> Result<(), Error> {
     let count = request.compare.len().max(request.success.len()).max(request.failure.len());
     let left = most.checked_sub(count).ok_or(Error::TooManyOperations)?;
@@ -94,8 +95,9 @@ struct Writes<'a> {
 impl<'a> Writes<'a> {
     /// Collects the writes of a branch, and refuses a key that is put twice, or both put and deleted.
     ///
-    /// Like etcd, this check overlooks a delete whose range has no end, and a delete in a later nested Txn. Such
-    /// operations simply run in their order.
+    /// Like etcd, this check misses two cases. One is a delete of all keys from a start key on (its `range_end` is a
+    /// zero byte). The other is a put in a nested Txn whose key a later nested Txn deletes. Such a put and delete
+    /// simply run in their order.
     fn of(operations: &'a [RequestOp]) -> Result<Self, Error> {
         let requests = || operations.iter().filter_map(|operation| operation.request.as_ref());
         let mut writes = Self::default();

@@ -15,8 +15,9 @@ use crate::error::Error;
 use crate::records::{self, COMPACTED};
 use crate::revision;
 
-/// The stored procedure for Compact. Its argument is the revision in eight bytes. It runs even on a full disk, because
-/// Compact is the first step by which etcd's operators free space.
+/// The stored procedure for Compact: a function that the region's leader runs as a whole transaction. Its argument is
+/// the revision in eight bytes. It runs even on a full disk, because Compact is the first step by which etcd's
+/// operators free space.
 pub const COMPACT: Procedure = Procedure { number: 6, passes_full_disk: true, run: procedure };
 
 pub async fn compact(context: &Context, revision: i64) -> Result<(), Error> {
@@ -48,8 +49,8 @@ pub async fn keep_history(context: &Context, lasting_failure: &Mutex<Option<Erro
 async fn advance_history(context: &Context) -> Result<(), Error> {
     let client = context.client();
     if client.is_standby() {
-        // A standby cluster serves no etcd watches, and gets no Compact from its primary. So it needs no history, and
-        // the point advances to the present.
+        // A standby cluster (a read-only copy of a primary cluster) serves no etcd watches, and gets no Compact from
+        // its primary. So it needs no history, and the history point advances to the present.
         return match client.timestamp().await {
             Err(txn::Error::Standby) => Ok(client.advance_history(client.newest_timestamp()).await?),
             outcome => Ok(outcome.map(drop)?),

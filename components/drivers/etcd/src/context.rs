@@ -24,8 +24,8 @@ use crate::turns::Turns;
 
 /// How long a request waits for a region or the coordinator. etcd waits as long.
 pub const TIMEOUT: Duration = Duration::from_secs(7);
-/// The lifetime of a transaction's locks. It is short, because the locks of a dead server stall all watches of their
-/// keys until they expire (E6).
+/// The lifetime of a transaction's Percolator locks. It is short, because the locks of a dead server hold back the
+/// resolved ts, and so stall all watches of their keys, until they expire (E6).
 const LOCK_TTL: Duration = Duration::from_secs(1);
 /// The most staleness of a local read: it sees each write that has returned at least this long ago.
 const LOCAL_READ_AGE: Duration = Duration::from_millis(100);
@@ -80,8 +80,8 @@ impl Default for SpanBounds {
 }
 
 impl Config {
-    /// Returns whether the cluster version allows *tickets*, by which a put attaches its key to a lease in another
-    /// region without two-phase commit (X16).
+    /// Returns whether the cluster version allows *tickets*. A ticket is a record that lists a key under its lease
+    /// before the key is put. So the put needs no two-phase commit, even if the lease lies in another region (X16).
     pub(crate) fn has_tickets(&self) -> bool {
         self.level.load(Ordering::Relaxed) >= level::TICKETS
     }
@@ -99,8 +99,9 @@ pub struct Context {
     /// A queue for the writers of each key. It is used only with region leaders of release 0.3, which have no range
     /// locks.
     pub writers: Turns<Bytes>,
-    /// Cached counts for paginated Range requests, the newest first. Each entry has a timestamp, the range that follows
-    /// a returned page, and the number of keys in that range (E4).
+    /// Cached key counts for paginated Range requests, the newest first. Each response has the number of keys in its
+    /// whole range, so without this cache each page would count them all again. Each entry has a timestamp, the range
+    /// that follows a returned page, and the number of keys in that range (E4).
     pub counts: Mutex<VecDeque<(Timestamp, KeyRange, i64)>>,
     /// Counts the waiting callers of Lock and Campaign: each holds a clone until it has won, or its key is deleted
     /// (E12).

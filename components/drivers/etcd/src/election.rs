@@ -145,8 +145,8 @@ impl Candidate {
         let put_at = revision(response.header);
         let is_first = found(&response, 2).is_some_and(|oldest| oldest.key == own.key);
         let won = if is_first { response.header } else { None };
-        // If the key is first and existed before this put, an earlier call may hold the lock with it. So never delete
-        // it.
+        // If the key is first and existed before this put, an earlier call may hold the lock with that key. So this
+        // candidate never deletes the key.
         Ok(Self { keeps_key: is_first && own.rev < put_at, front, own, put_at, won, counted })
     }
 
@@ -167,6 +167,7 @@ impl Candidate {
             }
         }
         self.keeps_key = true;
+        // `planted!` switches on a deliberate bug for mutation tests. It is always false in production.
         let header = if planted!("header-after-win") { self.front.header() } else { self.won };
         Ok(CampaignResponse { header, leader: Some(self.own.clone()) })
     }
@@ -185,8 +186,8 @@ impl Candidate {
         if stored.mod_revision == self.put_at {
             return Ok(response.header);
         }
-        // Another call has put the key last, and would delete it when its caller leaves. Put the key again to prevent
-        // that.
+        // Another call with the same lease has put the key last, and would delete the key if its caller left. Put the
+        // key again: that changes its mod revision, so the other call no longer deletes it.
         let again = Request::RequestPut(PutRequest { ignore_value: true, ..put(own) });
         let response = front.run(Some(exists(own)), [again]).await?;
         Ok(if response.succeeded { response.header } else { None })

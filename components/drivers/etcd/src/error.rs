@@ -57,7 +57,8 @@ pub enum Error {
     /// other endpoints.
     #[error("raftyard: this cluster is a standby, and its etcd port serves no keys: use the primary cluster")]
     Standby,
-    /// An error about a user, a role or a login. The code of the etcd port in `services` supplies etcd's code and text.
+    /// An error about a user, a role or a login. The crate `services`, which handles logins, supplies etcd's gRPC code
+    /// and text.
     #[error("{text}")]
     Auth { grpc_code: i32, text: &'static str },
     /// The request is wrong in a way for which etcd has no text.

@@ -1,7 +1,8 @@
 //! Evaluates etcd's Txn: first its compares, and then the operations of the chosen branch (E5).
 //!
-//! The same code runs in two places: at a region's leader as a stored procedure, or at the etcd gateway (the *front*)
-//! in a transaction. The Txn's revision is not known before the commit, so the response has placeholders until then.
+//! The same code runs in two places: at the etcd gateway (the *front*) in a transaction, or at a region's leader as a
+//! *stored procedure*, which is a function that the leader runs as a whole transaction. The Txn's revision is not known
+//! before the commit, so the response has the placeholder `OWN` for it until then.
 
 use std::cmp::Ordering;
 
@@ -27,8 +28,8 @@ use crate::{check, range};
 /// The stored procedure for a Txn. It takes a `TxnRequest`, and returns a `TxnResponse` with placeholders for its own
 /// revision. Each server must have it, even one without an etcd port, because any server may lead the region.
 pub const TXN: Procedure = Procedure { number: 4, passes_full_disk: false, run: procedure::<true> };
-/// A variant of [`TXN`] that neither reads nor writes the records of leases. The caller has already listed the keys of
-/// the leased puts under their leases (X16).
+/// A variant of [`TXN`] that neither reads nor writes the records of leases, so that these may lie in another region.
+/// For each put with a lease, the caller has already added the key to the stored list of that lease's keys (X16).
 pub const TXN_APART: Procedure = Procedure { number: 7, passes_full_disk: false, run: procedure::<false> };
 
 /// The placeholder for the revision of the operations before a Txn's first write. It becomes the Txn's revision - 1, or
@@ -60,6 +61,8 @@ pub(crate) async fn evaluate(
     request: &TxnRequest,
     room: &mut Room<'_>,
 ) -> Result<(TxnResponse, bool), Stop> {
+    // The commit validates the reads through `checker`. `planted!` switches on a deliberate bug for mutation tests, and
+    // is always false in production.
     let checker = Some(txn.clone()).filter(|_| !planted!("compare-unvalidated"));
     let view = View::new(leases.client().snapshot(txn.start().await?), checker);
     let mut run = Run { front, keeps_lists, txn, view, room };

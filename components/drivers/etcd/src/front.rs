@@ -41,8 +41,8 @@ use crate::{adoption, check, compact, leases, range, records, revision, write};
 const PAUSE: Duration = Duration::from_millis(200);
 /// The pause after a failed write to the list of members.
 const ANNOUNCEMENT_PAUSE: Duration = Duration::from_secs(5);
-/// After this time, a serializable read of one key stops waiting for a quorum, and returns the local value of any age.
-/// The time is long enough for a replica that only lags to ask its leader.
+/// After this time, a Range of one key with etcd's flag `serializable` stops waiting for a quorum, and returns the
+/// local replica's value of any age. The time is long enough for a replica that only lags to ask its leader.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
 /// The health report names a problem when the watches have made no progress for this time.
 const MAX_WATCH_DELAY: Duration = Duration::from_secs(15);
@@ -187,8 +187,8 @@ impl Front {
     /// `KV.Range`.
     pub async fn range(&self, request: RangeRequest, budget: Budget<'_>) -> Result<RangeResponse, Error> {
         check::range(&request)?;
-        // A request with a revision is never local here: only a new timestamp can prove that the revision lies in the
-        // future.
+        // A local read takes a slightly stale snapshot. A request that names a revision needs a new timestamp instead,
+        // because only that can tell whether the revision lies in the future.
         let is_local = self.config().has_local_reads && request.serializable && request.revision <= 0;
         let mut current = pin!(async {
             let present = if is_local { self.context.recent().await? } else { self.context.present().await? };

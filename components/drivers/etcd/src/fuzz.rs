@@ -1,6 +1,6 @@
-//! A fuzz test of the stored procedures. A *command* is a call of one, and a region's leader commits several commands
-//! as a *group*. Commands run inside the store, where a panic stops the whole store (T6). So no command may panic, or
-//! make its group fail, whatever its input is.
+//! A fuzz test of the *stored procedures*: functions that a region's leader runs as whole transactions. A *command* is
+//! a call of one, and the leader commits several commands as a *group*. Commands run inside the store, where a panic
+//! stops the whole store (T6). So no command may panic, or make its group fail, whatever its input is.
 
 use bytes::Bytes;
 use futures::channel::oneshot;
@@ -89,6 +89,8 @@ impl Fuzzer {
     }
 
     fn command(&mut self, start_ts: u64) -> CommandRequest {
+        // The numbers of the procedures: 1 grants a lease, 2 and 5 keep it alive, 3 revokes it, 4 and 7 run a Txn, 6 is
+        // Compact, and 8 lists keys under their leases. A command with 0 carries plain mutations.
         let procedure = self.pick(&[0, 1, 1, 2, 3, 4, 4, 4, 4, 4, 4, 4, 5, 5, 6, 7, 7, 8, 8]);
         let argument = match procedure {
             1 => [self.number(), self.number() | 1024].map(i64::to_be_bytes).concat(),

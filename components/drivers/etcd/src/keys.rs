@@ -51,6 +51,7 @@ impl Writer {
         if keys.end[..] == [0] {
             return Ok(());
         }
+        // etcd's request has no empty bounds. A zero byte means "from the first key" or "up to the last key".
         let [key, range_end] = [keys.start, keys.end].map(|bound| bound.max(Bytes::from_static(&[0])));
         self.run(Request::RequestDeleteRange(DeleteRangeRequest { key, range_end, prev_kv: false })).await
     }

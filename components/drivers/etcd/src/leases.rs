@@ -1,4 +1,5 @@
-//! etcd's Lease service, on top of the key leases of `txn` (E9). The *owner* of a lease is the user who has granted it.
+//! etcd's Lease service, on top of the leases that the crate `txn` implements (E9). The *owner* of a lease is the user
+//! who has granted it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -54,8 +55,9 @@ pub async fn revoke(context: &Context, id: i64) -> Result<LeaseRevokeResponse, E
 }
 
 pub async fn keep_alive(context: &Context, id: i64) -> Result<LeaseKeepAliveResponse, Error> {
-    // Take the header's timestamp before the keep-alive, because the lease might be revoked at a later one. A
-    // keep-alive that the leader answers from memory has no timestamp of its own.
+    // The header must have a revision at which the lease was alive. So take its timestamp before the keep-alive: right
+    // after the keep-alive, the lease might be revoked. The keep-alive has no timestamp of its own if the region's
+    // leader answers it from memory.
     let before = context.present().await?.timestamp();
     let (ttl, at) = match context.leases.keep_alive(LeaseId(id as u64)).await {
         // The header must show the lease as ended, and it may have ended after `before`. So take a new timestamp.
@@ -155,8 +157,8 @@ pub async fn may_use(context: &Context, id: i64, rights: &Rights) -> Result<Opti
     if rights.user().is_some_and(|user| owner[..] == *user.as_bytes()) {
         return Ok(Some(true));
     }
-    // Visit only the keys that are really attached. The lease's list may have stale entries, and such an entry would
-    // open an empty lease to each user who may write that key.
+    // Visit only the keys that are really attached. The stored list of the lease's keys may still name a key that has
+    // left the lease. If such a key counted, each user who may write it could use a lease that is in fact empty.
     let mut has_keys = false;
     let may_write = |key: Bytes| {
         has_keys = true;

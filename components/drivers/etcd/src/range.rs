@@ -15,7 +15,8 @@ use crate::error::{Error, Stop};
 use crate::view::{Room, View};
 use crate::{records, revision};
 
-/// The most counts that a gateway caches for paginated lists.
+/// The most cached key counts of a gateway. Each page of a paginated list must report the number of keys in the rest of
+/// the range. So the gateway caches that number, and need not count the keys again for the next page.
 const MAX_COUNTS: usize = 256;
 
 /// Executes a Range, and returns the response without its header. `present` is the view at the request's own timestamp.
@@ -215,9 +216,11 @@ impl<'a, 'b> Answer<'a, 'b> {
     }
 }
 
-/// Returns the create revision by which a pair sorts. A key that the Txn itself creates sorts as the youngest. etcd's
-/// mutex puts its key and reads the oldest one in one Txn, so otherwise each caller would own the mutex (E3).
+/// Returns the create revision by which a pair sorts. A key that the Txn itself creates has the placeholder
+/// `records::OWN`, which is `i64::MAX`, so it sorts as the youngest. etcd's mutex puts its key and reads the oldest one
+/// in one Txn. If the new key sorted first, each caller would own the mutex (E3).
 fn created(pair: &KeyValue) -> i64 {
+    // `planted!` switches on that very bug for mutation tests. It is always false in production.
     if pair.create_revision == records::OWN && types::planted!("own-write-sorts-first") {
         0
     } else {

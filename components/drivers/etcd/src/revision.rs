@@ -16,7 +16,8 @@ const LAST_LOGICAL: u32 = (1 << LOGICAL_BITS) - 1;
 
 const _: () = assert!(txn::LOGICAL_BOUND <= LAST_LOGICAL, "each command needs a revision of its own");
 
-/// A revision of January 2020. No cluster has given a smaller one.
+/// A revision of January 2020. No cluster has given a smaller one, so a smaller number from a client is no real
+/// revision.
 pub const LEAST_REAL: i64 = 1 << 40;
 
 /// Returns the revision of a timestamp. A later timestamp never has a smaller revision.

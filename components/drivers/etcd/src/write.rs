@@ -1,10 +1,11 @@
 //! Chooses how the etcd gateway (the *front*) runs a Txn. Put and DeleteRange are Txns with one operation (E5).
 //!
 //! There are three ways:
-//! - If all keys lie in one region, the Txn is a *command*: a call of a stored procedure at the region's leader.
+//! - If all keys lie in one region, the Txn is a *command*: one request, for which the region's leader runs the whole
+//!   Txn in a function (a *stored procedure*).
 //! - If only the records of its leases lie in another region, the Txn runs *apart* from them, as two commands (X16).
 //!   The first one writes *tickets*, which list the keys under their leases in advance. The second one runs the Txn.
-//! - Otherwise, and if it cannot write, the Txn runs at the gateway as a serializable transaction.
+//! - In all other cases, and if the Txn has no put or delete, it runs at the gateway as a serializable transaction.
 
 use bytes::Bytes;
 use observe::metrics::txn::CommitMode;
@@ -116,8 +117,8 @@ fn add_range(footprint: &mut Footprint, key: &Bytes, end: &Bytes) {
     footprint.ranges.extend(Some(range).filter(|range| !range.is_empty()));
 }
 
-/// Runs a Txn at this gateway as a transaction, and repeats it after each conflict. A repeated run locks its ranges
-/// first, so that it wins over other writers (A4).
+/// Runs a Txn at this gateway as a transaction, and repeats it after each conflict. A repeated run first takes *range
+/// locks* on the Txn's keys and ranges. They make other writers wait, so that the run does not lose again (A4).
 async fn transact(
     context: &Context,
     request: &TxnRequest,
@@ -129,8 +130,8 @@ async fn transact(
     let name = footprint.ranges.first().map(|range| &range.start).or(first_key);
     let mut turn = None;
     let mut runs = context.client().runs(TxnOptions { range_locks: true, ..Context::options() });
-    // A Txn with a range locks in its first run already. Each caller of etcd's mutex puts its key into the range that
-    // all of them read, so their first runs would all conflict.
+    // A Txn with a key range takes its range locks in the first run already. Each caller of etcd's mutex puts its key
+    // into the range that all of them read, so their first runs would all conflict.
     if !footprint.ranges.is_empty() {
         runs.lock(footprint.to_ranges());
     }

@@ -1,9 +1,9 @@
 //! The commands that set up and maintain a standby: `create`, `replicate`, `verify` and `status` (M11, M12, M15).
 //!
-//! The standby stores a replication *record*. It names the primary, and has the *checkpoint*: the primary's timestamp
-//! up to which the standby has all changes. A *full sync* compares all keys, and writes the differences. Before a
-//! command or a replicator writes, it takes a new *epoch*, the standby's fencing token, which shuts out all other
-//! writers.
+//! A *replicator* copies the changes of a primary cluster to its standby. The standby stores a replication *record*. It
+//! names the primary, and has the *checkpoint*: the primary's timestamp up to which the standby has all changes. A
+//! *full sync* compares all keys, and writes the differences. Before a command or a replicator writes, it takes a new
+//! *epoch*, the standby's fencing token, which shuts out all other writers.
 
 use std::time::Duration;
 
@@ -153,8 +153,8 @@ impl Standby<'_> {
         Ok(false)
     }
 
-    /// Connects to the primary that a record names. Fails if replication has stopped, or if either cluster was replaced
-    /// or recovered since the record was written.
+    /// Connects to the primary that a record names. Fails if replication has stopped, or if either cluster was
+    /// replaced, or recovered after a lost quorum, since the record was written.
     pub(crate) async fn primary_of(&self, record: &Record) -> Result<Site> {
         if let Some(cause) = &record.stopped {
             return Err(Error::Refused(cause.clone()));
@@ -195,6 +195,7 @@ impl Standby<'_> {
     async fn replicate_once(&self, epoch: &mut Timestamp, last_address: &mut Option<String>) -> Result<&'static str> {
         let role = self.own.role().await?;
         let Some(record) = Record::newest(&self.own, role).await? else {
+            // `planted!` switches on a deliberate bug for mutation tests. In production this branch never runs.
             if let Some(address) = last_address.as_ref().filter(|_| planted!("replicator-orders-full-sync")) {
                 self.create(address, true).await?;
             }
@@ -204,8 +205,9 @@ impl Standby<'_> {
         if role.epoch != *epoch && self.own.client.timestamp().await?.since(role.heard) < SILENCE {
             return Ok("another replicator or command is at work, or was until a moment ago");
         } else if record.stopped.as_deref() == Some(ROLLS_BACK) {
-            // Wait, and do not exit: this site needs its replicator again when it becomes a standby later. Do not take
-            // over either: a failover sends no heartbeats while it rolls back.
+            // A failover is rolling this standby back to its checkpoint. Wait, and do not exit: this cluster needs its
+            // replicator again when it becomes a standby later. Do not take over either, although the failover sends no
+            // heartbeats while it rolls back.
             return Ok(ROLLS_BACK);
         }
         let primary = self.primary_of(&record).await?;

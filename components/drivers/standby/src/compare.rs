@@ -4,7 +4,8 @@
 //! A full sync applies these writes to copy the primary to the standby. A failover applies them to roll the standby
 //! back to an older snapshot of its own. `verify` only counts them.
 //!
-//! Some values change when they are copied to another cluster. `form.rs` converts them into this *form of a copy*.
+//! Some values depend on the timestamps of their cluster, such as those with an etcd revision, and so must change when
+//! they are copied to another cluster. `form.rs` converts them into this *form of a copy*.
 
 use std::cmp::Ordering;
 use std::collections::VecDeque;
@@ -53,7 +54,8 @@ pub(crate) async fn compare(wanted: Side<'_>, found: Side<'_>, on_page: OnPage<'
 }
 
 /// Makes a standby equal to the snapshot of `client` at `at`, and returns the number of pairs in that snapshot. The
-/// writes take many transactions, so the standby's committed record must already be marked as torn (inconsistent).
+/// writes take many transactions, so the standby's stored replication record must already mark it as inconsistent
+/// (*torn*).
 pub(crate) async fn full_sync(client: &Client, at: Timestamp, owner: &Owner<'_>) -> Result<u64> {
     let read = &LongRead::begin(&owner.site.client).await?;
     let found = Side { client: &owner.site.client, at: read.timestamp(), is_stored: true };

@@ -5,8 +5,9 @@
 //!   value.
 //! - A key is attached to a lease by two records. The *ownership record* `o/key` names the lease, and has a hash of the
 //!   key's value. The *entry* `k/id/key` lists the key under its lease, and names the start timestamp of the put. A
-//!   later write without a lease may leave both records in place; the changed timestamp then shows that the key is
-//!   *freed* from the lease. A copy has only the hash to go by, so it must not get the ownership record of a freed key.
+//!   later write without a lease *frees* the key from the lease, but may leave both records in place. That shows
+//!   because the key's newest version has another start timestamp than the entry names. A copy has only the hash to go
+//!   by, which still fits if the value is the same. So a copy must not get the ownership record of a freed key.
 //!
 //! The records of leases lie below a key prefix, which is called a *space*. A cluster can have several spaces.
 
@@ -63,8 +64,9 @@ impl Form {
 
     /// Returns the value that a pair has in a copy. An ownership record passes unchanged, and needs a further check.
     pub(crate) fn value(&self, pair: Versioned) -> Bytes {
-        // An entry loses the start timestamp of its put. After a switchover the entry may be copied back to its first
-        // cluster. There the replicator's put of the key has another timestamp, so the key would seem freed (X14).
+        // Drop the start timestamp from an entry. When the two clusters have swapped their roles, the entry may be
+        // copied back to its first cluster. There the copy of the key is written with another start timestamp, so the
+        // key would seem freed (X14).
         if self.own.names_writer(&pair.key, &pair.value) { Bytes::new() } else { etcd::copied_value(pair) }
     }
 
@@ -87,6 +89,7 @@ impl Form {
         pairs: &[Pair],
     ) -> Result<BTreeMap<Bytes, Option<LeaseAttachment>>, Error> {
         let mut spaces = BTreeMap::<&[u8], Vec<Pair>>::new();
+        // `planted!` switches on a deliberate bug for mutation tests. In production the filter passes all pairs.
         for pair in pairs.iter().filter(|_| !planted!("ownership-copied")) {
             if let Some(space) = self.space_of_ownership(&pair.0) {
                 spaces.entry(space).or_default().push(pair.clone());

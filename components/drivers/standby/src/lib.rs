@@ -17,8 +17,8 @@
 //! - The checkpoint commits together with its changes. So each snapshot of the standby equals the primary at that
 //!   checkpoint, unless the standby is marked as *torn*: in the middle of a copy that needs several transactions (M10,
 //!   M13).
-//! - All state is stored in the two clusters. So an error needs no other handling than a crash of the process, and each
-//!   command may be repeated (M11).
+//! - All state is stored in the two clusters, and none only in memory. So no error needs a clean-up: after an error, as
+//!   after a crash of the process, the command can simply be run again (M11).
 //! - Only the command `create` orders a *full sync*, which compares all keys and overwrites the differences. A
 //!   replicator that did so by itself could wipe the best copy that is left (M12).
 //!

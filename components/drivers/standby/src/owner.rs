@@ -7,6 +7,8 @@
 //! The owner's *reports* to the coordinator are its heartbeats. They also say how recent the *checkpoint* is (the
 //! primary's timestamp up to which the standby has all changes), and whether the standby is *torn*, which means that it
 //! may have only a part of a transaction.
+//!
+//! Each `planted!` switches on a deliberate bug for mutation tests, and is always false in production.
 
 use std::time::Duration;
 
@@ -22,9 +24,9 @@ use crate::record::{KEY, Record, Torn};
 use crate::site::{Error, Result, Site, retry};
 
 /// The lifetime of the hold (a service GC safe point) on a torn standby's last consistent state. A long time costs no
-/// space, because nothing is written while no replicator runs.
+/// disk space: the hold lasts that long only if no replicator runs, and then nothing is written.
 const FALLBACK_TIME: Duration = Duration::from_secs(30 * 24 * 3600);
-/// The most transactions of a full sync that run at a time.
+/// The most transactions that run at a time in a full sync, which copies all keys that differ.
 const BATCHES: usize = 8;
 
 /// A key with its new value, or with `None` for a delete.
@@ -167,7 +169,7 @@ impl<'a> Owner<'a> {
     }
 
     /// Changes the role, and takes a new epoch for this owner. With `above`, the TSO also jumps above that timestamp,
-    /// and the cluster's history ends.
+    /// and the cluster's history ends: the coordinator removes all holds, and moves the safe point to the present.
     async fn renew(&self, change: fn(ClusterRole) -> ClusterRole, above: Option<Timestamp>) -> Result<()> {
         let (old, epoch) = (self.role(), self.site.client.timestamp().await?);
         let mut role = ClusterRole { epoch, ..change(old) };

@@ -6,6 +6,9 @@
 //! To *fence* a cluster is to give it a new *epoch* (a fencing token), after which only the owner of that epoch can
 //! write there. A *hold* is a named service GC safe point. A standby is *torn* while it may have only a part of a
 //! transaction.
+//!
+//! A promoted standby begins a new *history* (`begin_history`): its TSO jumps above the old primary's, its holds end,
+//! and watches can no longer resume at older timestamps.
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -87,15 +90,16 @@ impl Standby<'_> {
             ..Record::default()
         };
         // This write uses the epoch that has fenced the old primary. So it fails if that cluster has changed its role
-        // since, and may have taken a client's write.
+        // since. It must fail then, because that cluster may have taken a client's write, and would no longer equal the
+        // checkpoint.
         old.commit(&[], &reversed).await?;
         old.release().await?;
 
         self.tell("step 4 of 4: making this cluster the primary");
         run.owner.promote().await?;
         self.open_for_clients().await?;
-        // Remove our hold at the old primary last, because a repeated switchover needs that history. A failure does no
-        // harm: the replicator of that cluster removes the hold too.
+        // Remove our hold at the old primary last, because a repeated switchover needs the changes that it protects. A
+        // failure does no harm: the replicator of that cluster removes the hold too.
         drop(primary.client.remove_hold(&self.own.hold_name()).await);
         Ok(true)
     }
@@ -174,8 +178,8 @@ impl Standby<'_> {
             let (stopped, torn) = (Some(ROLLS_BACK.to_owned()), None);
             owner.commit(&[], &Record { stopped, torn, ..Record::needed(record.clone())? }).await?;
         }
-        // Copied data need a new history. A cluster that was only fenced has its own data, so it keeps its history, and
-        // its watches and standbys can go on.
+        // Copied data have other timestamps than at the primary, so they need a new history. A cluster that was only
+        // fenced has its own data, so it keeps its history, and its watches and standbys can go on.
         if record.is_some() || has_had_primary(role) {
             let now = self.own.client.timestamp().await?;
             owner.begin_history(record.map_or(now, |record| record.primary_time(now)).plus(MARGIN)).await?;
@@ -229,8 +233,9 @@ impl Standby<'_> {
     }
 }
 
-/// Returns whether the role shows that this standby has followed a primary. The replication record cannot tell: a
-/// recovery may lose the record, and keep the role.
+/// Returns whether the role, which the coordinator stores, shows that this standby has followed a primary. The
+/// replication record cannot tell: it is an ordinary key, so a recovery after a lost quorum may lose it, while the role
+/// stays.
 fn has_had_primary(role: ClusterRole) -> bool {
     role.caught_up != Timestamp::ZERO || !role.is_consistent()
 }

@@ -91,7 +91,8 @@ impl<'a> Run<'a> {
         outcome
     }
 
-    /// Reads the stored record. A cancelled write may still commit, so this first ends all running transactions.
+    /// Reads the stored record. A cancelled write may still commit, so this first ends all running transactions at the
+    /// standby.
     async fn stored(&self) -> Result<Record> {
         self.owner.site.client.enforce_epoch(self.owner.role().epoch).await?;
         Record::needed(self.owner.record().await?)
@@ -182,7 +183,7 @@ impl<'a> Run<'a> {
         let mut record = self.record();
         let was_torn = record.torn.is_some();
         // After a restart, the first resolved ts may lie below changes that an earlier run has written as parts. The
-        // standby then stays torn.
+        // standby then stays torn. (`planted!` is a deliberate bug for mutation tests, and is false in production.)
         let is_above_parts = record.torn.is_none_or(|torn| at.get() >= torn.until || planted!("first-mark-is-whole"));
         if ends_full_sync || is_whole && is_above_parts {
             assert!(ends_full_sync || record.checkpoint <= Some(at.get()), "M13: only a full sync lowers a checkpoint");

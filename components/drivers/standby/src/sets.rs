@@ -5,7 +5,8 @@
 //! without a resolved ts, the set ends early, and is called a *part*.
 //!
 //! A key is attached to a lease by an *ownership record* `o/key` and an *entry* `k/id/key`. These records lie below a
-//! key prefix, called a *space*. They may be stale, so a set checks them before they are copied; see `form.rs`.
+//! key prefix, called a *space*. A later write without a lease detaches the key, but may leave these records behind. So
+//! a set checks them before they are copied; see `form.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -124,9 +125,9 @@ impl<'a> Sets<'a> {
 
     /// Fails if a replication record among the primary's changes shows that the primary now follows a third cluster.
     ///
-    /// A replicator writes its record before any data, so this stops us before we copy any of that replicator's writes
-    /// (M12). Two records are harmless: a switchover writes one that names this cluster, and a restored backup of a
-    /// standby has one that names the primary itself.
+    /// The primary's own replicator then writes that record before any data of the third cluster. So this check stops
+    /// us before we copy any of those data (M12). Two records are harmless: a switchover writes one that names this
+    /// cluster, and a restored backup of a standby has one that names the primary itself.
     fn check_role(&self, record: Option<Record>) -> Result<()> {
         match record.map(|record| record.primary.cluster) {
             Some(third) if third != self.standby.own.id.0 && third != self.primary.id.0 => {

@@ -1,7 +1,8 @@
 //! The types that all standby commands share: the two clusters, the errors and the options.
 //!
-//! A *site* is one cluster, either the primary or the standby. The *checkpoint* is the primary's timestamp up to which
-//! the standby has all changes. A *hold* is a named service GC safe point.
+//! A *site* is one cluster, either the primary or the standby. The *replicator* copies the primary's changes to the
+//! standby. Its *checkpoint* is the primary's timestamp up to which the standby has all changes. A *hold* is a named
+//! service GC safe point.
 
 use std::time::Duration;
 
@@ -77,7 +78,9 @@ where
 /// One of the two clusters: the primary or the standby.
 #[derive(Clone)]
 pub struct Site {
-    /// A client with the rights of root. It must know the key prefix of the cluster's leases.
+    /// A client with the rights of root. Its `lease_prefix()` must be the cluster's `txn.lease-prefix`, as in the
+    /// client of a `Database` or of `Leases`. The records of leases must be converted when they are copied, and the
+    /// replicator recognizes them by this prefix.
     pub client: Client,
     /// The cluster's id.
     pub id: ClusterId,
@@ -90,8 +93,9 @@ impl Site {
         Ok(self.client.safe_points().await?.role)
     }
 
-    /// Returns whether a store of this cluster executes range deletes in a way that no watch sees. The first batch of a
-    /// watch reports that.
+    /// Returns whether a store of this cluster executes range deletes by destroying the keys, without writing MVCC
+    /// deletes. No watch (change feed) sees such a delete. The first batch of a watch says whether there is such a
+    /// store.
     pub(crate) async fn misses_range_deletes(&self) -> Result<bool> {
         let mut watch = self.client.watch(self.id, KeyRange::all(), Start::Now, WatchOptions::default()).await?;
         Ok(watch.next().await.expect("a watch ends only after an error")?.misses_range_deletes)

@@ -9,8 +9,8 @@ pub use crate::{
     Transaction, TxnOperation, TxnOptions, TypedRange,
 };
 
-/// Leases, which make keys expire, and the locks and elections that are built on them: see [`Database::lease`],
-/// [`Database::lock`] and [`Database::election`].
+/// Leases, which make keys expire, and the distributed locks and elections that are built on them: see
+/// [`Database::lease`], [`Database::lock`] and [`Database::election`].
 pub mod leases {
     #[doc(hidden)]
     pub use crate::LeaseLoss as Loss;

@@ -1,8 +1,8 @@
 //! Cuts a long run of writes into batches, of which each becomes one transaction or one request.
 //!
 //! For example, a restore has a million pairs. One transaction cannot hold them, and a transaction for each pair would
-//! take hours. Restores, imports and the full sync of a standby all cut their pairs here. Each of them has its own
-//! guard against a batch that arrives late.
+//! take hours. Restores, imports and the copy of all keys to a standby cluster all cut their pairs here. A batch whose
+//! answer was lost may still be written later, on top of newer data. Each caller must prevent that by itself.
 
 use std::iter::Peekable;
 

@@ -5,8 +5,8 @@
 //! but touches neither record. So a reader must compare the records with the key itself. For that, an entry may also
 //! name the key's *writer*: the start timestamp of the transaction that has put the key.
 //!
-//! The etcd port also writes *tickets*: entries without an ownership record. Each value of that port names its lease,
-//! and that decides for a ticket.
+//! The etcd port also writes *tickets*: entries without an ownership record. Each value of that port contains the id of
+//! its lease. So a ticket is valid exactly if the key's value names the ticket's lease.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,14 +31,15 @@ pub enum Attachment {
     Overwritten,
     /// The key has another lease, or none.
     Moved,
-    /// A worker has reserved the key: it has deleted the key, and kept its value in the entry (T35). The key has no
-    /// newer value, so the end of the lease puts this value back.
+    /// A worker of a job queue has reserved the key: it has deleted the key, and kept its value in the entry (T35). The
+    /// key has no newer value, so the end of the lease puts this value back.
     Reserves(Bytes),
 }
 
 impl Attachment {
     /// Returns the attachment of a ticket. `named` is the lease that the key's value names, if any.
     pub fn of_ticket(ticket: &Entry, named: Option<u64>) -> Self {
+        // `planted!` switches on a deliberate bug for mutation tests. It is always false in production.
         if named == Some(ticket.lease.0) || planted!("revoke-trusts-list") { Self::Holds } else { Self::Moved }
     }
 
@@ -139,8 +140,9 @@ pub async fn judge_ownerships(
 /// 0.3.
 fn holds(found: &BTreeMap<Bytes, (Bytes, Timestamp)>, entry: &Bytes, key: &Bytes, ownership: Ownership) -> bool {
     let Some((value, last)) = found.get(key) else { return false };
-    // A restore rewrites the entry with a new timestamp, so the writer that the entry names is no longer the entry's
-    // own writer. Only the hash of the value can decide then.
+    // Normally one transaction writes both the key and its entry, so the entry names its own writer. After a restore it
+    // does not, because all keys have new timestamps. Ignore the named writer then, so that only the hash of the value
+    // decides.
     let named = found.get(entry).and_then(|(entry, own)| Writer::decode(entry).filter(|named| named.0 == *own));
     let is_rewritten = last.get() != 0 && named.is_some_and(|named| named.0 != *last);
     !is_rewritten && ownership == Ownership::new(ownership.lease, value)

@@ -1,5 +1,8 @@
 //! `Client`, the entry point for servers and tools: transactions, snapshots, range deletes, lock listings and GC.
 //! Programs use it through `Database`. The *oracle* is the timestamp oracle (TSO), which also keeps the GC safe points.
+//!
+//! A *lock* here is a transaction's lock, as in Percolator. A *stored procedure* is a function that a region's leader
+//! runs as a whole transaction.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
@@ -104,7 +107,7 @@ impl Client {
         self
     }
 
-    /// Returns the key prefix under which leases are stored, if this client has leases.
+    /// Returns the key prefix under which the leases of keys (as in etcd) are stored, if this client supports them.
     pub fn lease_prefix(&self) -> Option<&Bytes> {
         self.cluster.lease_records().ok().map(|records| records.prefix())
     }
@@ -212,9 +215,9 @@ impl Client {
         }
     }
 
-    /// Returns the snapshot at a timestamp, which the TSO must have given (T11). At [`Timestamp::MAX`] each key shows
-    /// its newest value. That saves the request to the TSO, but reads of several keys may then show a part of a
-    /// transaction.
+    /// Returns the snapshot at a timestamp. The TSO must have given that timestamp, because a read in the future would
+    /// move the region's later commits into the future too (T11). At [`Timestamp::MAX`] each key shows its newest
+    /// value. That saves the request to the TSO, but reads of several keys may then show a part of a transaction.
     pub fn snapshot(&self, timestamp: Timestamp) -> Snapshot {
         Snapshot::new(self.cluster.clone(), timestamp)
     }

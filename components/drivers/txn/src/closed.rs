@@ -10,8 +10,8 @@ use types::{KeyRange, etcd_keys};
 
 use crate::error::Error;
 
-/// The default of `txn.lease-prefix`. A client whose leases lie in a key space of its own does not learn the servers'
-/// setting, so it assumes this default.
+/// The default of the servers' setting `txn.lease-prefix`. With access control, a program may keep its leases under a
+/// prefix of its own below `SPACES`. Its client then does not learn the servers' setting, so it assumes this default.
 const USUAL_LEASES: &str = "raftyard/leases/";
 
 /// The closed prefixes, sorted. Cheap to clone.

@@ -83,7 +83,8 @@ struct Work {
     key_queues: KeyQueues,
 }
 
-/// The coordinator's last answer to whether this cluster is the primary or a standby (M10).
+/// The coordinator's last answer to whether this cluster is the primary or a standby, which is a read-only copy (M10).
+/// The answer is cached for a limited time, like a lease.
 #[derive(Default)]
 pub struct RoleLease {
     /// Timestamps up to this one may be used without asking for the role again.
@@ -100,15 +101,16 @@ pub struct ClusterSession {
     is_background: bool,
     /// Whether each commit must get a timestamp of its own from the TSO, as etcd's revisions need (E1).
     pub has_unique_commits: bool,
-    /// The owner id of the advisory range lock that the session holds, or zero. The session's writes carry the id, so
-    /// that this lock lets them pass (A2).
+    /// The owner id of the session's advisory range lock, or zero if it has none. Such a lock makes other writers of a
+    /// key range wait. The session's writes carry the id, so that its own lock lets them pass (A2).
     pub range_lock: u64,
     /// The fencing token with which the replicator writes to a standby cluster, or zero for all other clients (M8).
     pub epoch: u64,
     /// If this is set and commits are unique, the session refuses to take timestamps while the cluster is a standby
     /// (M10).
     pub role_lease: Option<Arc<RoleLease>>,
-    /// Until this moment the client calls no stored procedures, because a store of an earlier release has refused one.
+    /// Until this moment the client calls no stored procedures (functions that a region's leader runs as whole
+    /// transactions), because a store of an earlier release has refused one.
     pub old_store_until: Arc<AtomicU64>,
     /// Until this moment scans begin with short pages, because a store of an earlier release has ignored the byte limit
     /// of a page.
@@ -257,8 +259,8 @@ impl ClusterSession {
         let mut parts = Vec::new();
         while !rest.is_empty() {
             let region = self.host.locate(&Target::at(key::encode(&rest.start), self.deadline())).await?;
-            // A border that does not decode means a raw cluster. Leave the rest undivided, so that a store refuses the
-            // request with an error that explains this.
+            // A border that does not decode means a RawKV cluster. Leave the rest undivided, so that a store refuses
+            // the request with an error that explains this.
             let Some(end) = key::decode(&region.range.end).filter(|end| rest.is_below_end(end)) else {
                 parts.push(rest);
                 break;
@@ -340,8 +342,8 @@ impl ClusterSession {
             Direction::Forward => key::encode(&range.start),
             Direction::Backward => key::encode_range(&range.start, &range.end).end,
         };
-        // A border that does not decode means a raw cluster. Send the request anyway, so that the store refuses it with
-        // an error that explains this.
+        // A border that does not decode means a RawKV cluster. Send the request anyway, so that the store refuses it
+        // with an error that explains this.
         let part = |region: &RegionDescriptor| plain(region).map_or_else(|_| range.clone(), |own| own.intersect(range));
         let request = |region: &RegionDescriptor| -> Option<Request> { Some(build(part(region)).into()) };
         let (region, answer) = self.send(stored_key, direction, &UndeterminedFlag::default(), &request).await?;

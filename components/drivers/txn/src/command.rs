@@ -1,8 +1,8 @@
 //! Sends one *command*: the call of a stored procedure, which a region's leader runs as a whole transaction.
 //!
 //! A command must not be repeated blindly: a compare-and-swap could succeed, and its repeat would report a failure. So
-//! after a lost answer the command is *retired*. The leader then makes sure that it can no longer run, and reports
-//! whether it has written (N5).
+//! after a lost answer the client *retires* the command by a further request. The leader then makes sure that the
+//! command can no longer run, and reports whether it has written (N5).
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -69,6 +69,7 @@ impl ClusterSession {
                 self.note_old_store();
                 Tried::Unfit
             }
+            // `planted!` switches on a deliberate bug for mutation tests. It is always false in production.
             Err(error @ RequestError::Undetermined { .. }) if !planted!("lost-command-repeated") => {
                 let found =
                     Box::pin(self.with_timeout(retry.left()).retire(command)).await.map_err(Error::undetermined)?;

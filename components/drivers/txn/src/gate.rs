@@ -22,8 +22,8 @@ const SLACK: Duration = Duration::from_millis(10);
 /// A request whose timestamp lies further ahead of the TSO than this is refused instead of delayed.
 const MAX_AHEAD: Duration = Duration::from_secs(10);
 
-/// With this many commits in progress, a further commit does not ask the TSO in advance, but only if its answer needs
-/// that.
+/// The gate normally asks the TSO for a timestamp while a commit is being written, so that the answer need not wait.
+/// With this many commits in progress, it asks for a further commit only afterwards, and only if that is still needed.
 const MANY_COMMITS: usize = 8;
 const UNCONFIRMED: RequestError =
     RequestError::Undetermined { reason: "the coordinator has not confirmed the commit timestamp in time" };
@@ -100,8 +100,9 @@ impl Gate {
         };
         let others = self.commits.fetch_add(commits.into(), Ordering::Relaxed);
         // Ask the TSO now, while the region writes, so that the answer normally need not wait. With many concurrent
-        // commits, this would keep the TSO busy without a pause. So those ask only when their answer needs it, and one
-        // such request then also serves all commits that have arrived before it.
+        // commits, this would keep the TSO busy without a pause. So these commits ask only if the TSO's last known
+        // timestamp is still below their commit timestamp. One such request then also serves all commits that have
+        // arrived before it.
         let asks_early = commits && others < MANY_COMMITS && !self.has_reached(request.newest_timestamp());
         let early = if asks_early { Some(self.cluster.oracle().ask()) } else { None };
         let gate = self.clone();

@@ -28,7 +28,8 @@ const STALL: Duration = Duration::from_secs(1);
 /// errors.
 const MAX_TIMEOUTS: u32 = 12;
 /// A transaction that holds locks leaves the queue this long before its deadline, or with half of its timeout left if
-/// that is less. The rest is for a wait at the store, which detects deadlocks, and for a retry.
+/// that is less. A deadlock is only detected among waits at the stores. So the remaining time is for such a wait, and
+/// for a retry.
 const DEADLOCK_RESERVE: Duration = Duration::from_secs(5);
 
 /// What a transaction waits for.

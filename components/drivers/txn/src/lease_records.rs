@@ -1,4 +1,5 @@
-//! The keys and values in which key leases and locks are stored (X9). `docs/internals/format.md` has their bytes.
+//! The keys and values that store leases (as in etcd), and the distributed locks that are built on them (X9).
+//! `docs/internals/format.md` has their bytes.
 //!
 //! All records are ordinary transactional keys below one prefix:
 //!
@@ -144,9 +145,10 @@ impl Records {
         self.key(&[b"k/", &id.0.to_be_bytes(), key])
     }
 
-    /// Returns whether the lists may have tickets, and so any number of entries whose keys no longer have the lease
-    /// (X16). Only the etcd port's prefix has tickets. In another space, a user could forge a ticket for a key of that
-    /// port.
+    /// Returns whether the lists may have *tickets*: entries that are written ahead of a put, which may then not
+    /// happen. Such lists may have any number of entries whose keys do not have the lease (X16). Only the etcd port's
+    /// prefix has tickets. In another space, a user could forge a ticket for a key of that port, and the end of the
+    /// user's lease could delete that key.
     pub fn has_tickets(&self) -> bool {
         self.prefix == etcd_keys::LEASES
     }
@@ -164,6 +166,7 @@ impl Records {
     /// Parses the key of an entry or a ticket. Returns `None` if the key is too short.
     pub(crate) fn entry(&self, name: &Bytes) -> Option<Entry> {
         let (id, key) = name.get(self.prefix.len() + "k/".len()..)?.split_first_chunk()?;
+        // `planted!` switches on a deliberate bug for mutation tests. It is always false in production.
         let of_ticket =
             key.strip_prefix(etcd_keys::TICKET).filter(|_| self.has_tickets() && !planted!("revoke-needs-ownership"));
         Some(Entry {
@@ -367,7 +370,7 @@ impl Ownership {
 }
 
 /// A value of `k/id/key`: the start timestamp of the transaction that has put the key. It attaches the lease to that
-/// one write, so any later write frees the key. Release 0.3 treats this value as an empty one.
+/// one write, so any later write detaches the key from the lease. Release 0.3 treats this value as an empty one.
 pub struct Writer(pub Timestamp);
 
 impl Writer {
@@ -382,8 +385,8 @@ impl Writer {
     }
 }
 
-/// A value of `k/id/key` for a key that a worker has reserved: the key is deleted, and gets this value back when the
-/// lease ends (T35).
+/// A value of `k/id/key` for a key that a worker of a job queue has reserved: the key is deleted, and gets this value
+/// back when the lease ends (T35).
 pub struct Reserved(pub Bytes);
 
 impl Reserved {

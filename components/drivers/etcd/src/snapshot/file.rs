@@ -19,7 +19,8 @@ use crate::grants::grant_of;
 use crate::leases::MIN_TTL_S;
 use crate::records::{self, MAX_KEY_BYTES};
 
-/// The largest value that can be restored. It leaves room for the byte and the four numbers that the stored form adds.
+/// The largest value that can be restored. It leaves room for the header that this cluster stores before the value: a
+/// format byte, the two revisions, the version and the lease.
 const MAX_VALUE_BYTES: usize = mvcc::MAX_VALUE_BYTES - 64;
 /// The most memory for the index of keys. etcd itself needs more memory for the same keys.
 const MAX_INDEX_BYTES: u64 = 8 << 30;
@@ -203,8 +204,8 @@ impl<'a> SnapshotFile<'a> {
             }
             let Grant { scope, right } =
                 grant_of(permission).ok_or_else(|| damaged("a role has an unknown permission"))?;
-            // etcd may list the same range twice. Merge the two, because revoking the permission here would remove only
-            // one.
+            // etcd may list the same range twice. Merge the two, because a later revoke of the permission in this
+            // cluster would remove only one of them.
             let known = rights.entry(scope).or_insert(right);
             *known = if *known == right { right } else { Right::ReadWrite };
         }

@@ -1,7 +1,8 @@
 //! The steps that restore an etcd snapshot into the keys of the etcd port (M2).
 //!
-//! The caller runs `begin`, `clear`, `load`, `compare` and `finish`, in this order. After `begin` it checks that no
-//! server runs an etcd gateway, and calls `abandon` if one does.
+//! The caller runs `begin`, `clear`, `load`, `compare` and `finish`, in this order. After `begin` the caller checks
+//! that no server runs an etcd gateway, and calls `abandon` if one does: a running gateway would not notice the
+//! restore.
 //!
 //! A restore takes many transactions. While it is unfinished, the key `etcd/restoring`, called the *marker*, names the
 //! run. No gateway starts to serve while the marker exists. Each transaction of the run checks the marker, so a newer
@@ -23,8 +24,8 @@ use super::reader::FileError;
 use crate::records::{self, LEASES, RESTORING};
 use crate::{adoption, revision};
 
-/// How far the file's revision may be ahead of the TSO. Revisions must not go back, so a restore waits until the TSO
-/// has passed that revision.
+/// How far the file's revision may be ahead of the TSO. This cluster derives its revisions from timestamps, and clients
+/// must not see them go back. So a restore waits until the TSO has passed the file's revision.
 const MAX_LEAD: Duration = Duration::from_secs(60);
 /// The most pairs and bytes in one transaction. A larger pair gets a transaction of its own.
 const BATCH: BatchSize = BatchSize { pairs: 512, bytes: 512 << 10 };
@@ -244,9 +245,11 @@ impl<'a> Restore<'a> {
 }
 
 /// Ends an unfinished restore without its file. The leased keys are deleted, and the other keys stay as they are. The
-/// next gateway treats them as a copy, so it revokes all leases, and compacts to the present (E9).
+/// next gateway that starts treats them as copied from another cluster, so it revokes all leases, and compacts to the
+/// present (E9).
 ///
-/// Returns false if no restore is unfinished. No gateway may run during this call.
+/// Returns false if no restore is unfinished. No gateway may run during this call, because the keys of its living
+/// leases would be deleted too.
 ///
 /// # Errors
 /// `Overtaken`, or `Txn`. The call may be repeated.

@@ -83,8 +83,8 @@ struct Saving<'a> {
 impl Saving<'_> {
     /// Runs both passes, and returns the size of all pages in bytes.
     async fn run(mut self) -> Result<u64, Error> {
-        // A range delete can remove keys from under the snapshot. The leaders record only the range deletes that follow
-        // this first request (K10).
+        // A range delete may destroy keys with all their versions, so that even this snapshot loses them. The region
+        // leaders are only sure to notice such deletes after a first check, so make that check before reading (K10).
         self.read.check_range_deletes(records::keys_and_leases()).await?;
         let extent = self.write_pages().await?;
         let bytes = extent.pages * PAGE_BYTES as u64;

@@ -47,7 +47,8 @@ impl Checks {
 
     async fn read(&self) -> Result<i64, Error> {
         let _turn = self.turns.wait(()).await;
-        // Close this read to new callers before it is sent. It could miss a Compact that returns before their call.
+        // Close this read to new callers before it is sent, because it could miss a Compact that returns before their
+        // call. `planted!` switches on a deliberate bug for mutation tests, and is always false in production.
         if !planted!("compacted-cached") {
             *self.next.lock() = None;
         }

@@ -52,8 +52,8 @@ pub struct Queue {
 }
 
 impl Fetch {
-    /// Requests the first page of events above `missing.start`. `missing.end` must be a revision that the resolved ts
-    /// of the gateway's readers has reached.
+    /// Requests the first page of events above `missing.start`. The gateway's resolved ts for these keys must have
+    /// reached `missing.end`, so that the lane need not wait for events that are still to come.
     pub fn start(hub: &Arc<Hub>, subject: Subject, missing: Range<i64>) -> Self {
         let (sender, result) = oneshot::channel();
         let fetched = hub.pages.find(&subject, missing.start);

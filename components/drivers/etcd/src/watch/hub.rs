@@ -1,8 +1,8 @@
 //! The state that the watch streams of one etcd gateway share with the readers that supply their events.
 //!
-//! The gateway reads a few key ranges, called *spans*. Each span has a *reader*, which is a watch of `txn`, and a
-//! *ring*, which buffers the recent events. A ring is complete from its *floor* up to its *mark*: the reader's resolved
-//! ts, as a revision. A background task, the *keeper*, chooses the spans.
+//! The gateway reads a few key ranges, called *spans*. Each span has a *reader*, which is a change feed (a watch of the
+//! crate `txn`), and a *ring*, which buffers the recent events. A ring has all events above the revision `floor`, up to
+//! its *mark*: the reader's resolved ts, as a revision. A background task, the *keeper*, chooses the spans.
 //!
 //! Each stream registers its *watched range*, which encloses the keys of all its watchers. It has a *position*: the
 //! revision up to which it has taken events. A stream without work sleeps here until an event concerns it.
@@ -50,8 +50,8 @@ struct State {
     has_keeper: bool,
     /// The keeper's wake-up: when this sender is dropped, the keeper looks at the watched ranges again.
     wake_up: Option<oneshot::Sender<()>>,
-    /// The highest resolved revision of any ring when an event last arrived late, below a resolved ts. A watcher that
-    /// has begun at or before this revision may have missed that event.
+    /// The highest mark of any ring at the last time when a reader got an event below a resolved ts that it had already
+    /// reported. A watcher that has begun at or before this revision may have missed that late event.
     broken: i64,
     /// Whether the gateway has stopped, so that no further stream will come.
     is_closed: bool,
@@ -158,7 +158,8 @@ impl Hub {
     }
 
     /// Asks the readers of these keys to advance their resolved ts to `revision` now, even if no key changes. The
-    /// revision must come from a timestamp that the TSO has given.
+    /// revision must come from a timestamp that the TSO has given, because the readers keep polling the stores until
+    /// they reach it.
     pub fn want(&self, keys: &KeyRange, revision: i64) {
         let state = self.state.lock();
         let feeds = state.spans.all.values().filter(|span| span.keys.overlaps(keys)).flat_map(|span| &span.feed);
@@ -190,7 +191,8 @@ impl Hub {
     /// wakes the caller, when another uncovered range is watched.
     ///
     /// With `shrinks`, all watched ranges count as uncovered, and replace the spans that enclose them. A span that
-    /// nobody watches stays for `SpanBounds::period`, for the next waiter of a lock, or for a client that reconnects.
+    /// nobody watches stays for `SpanBounds::period`, for the next waiter of an etcd lock, or for a client that
+    /// reconnects.
     pub fn survey(&self, shrinks: bool, wake_up: oneshot::Sender<()>) -> (Vec<KeyRange>, Vec<KeyRange>) {
         let now = self.context.host().now();
         let state = &mut *self.state.lock();
@@ -209,8 +211,8 @@ impl Hub {
 
     /// Makes `ranges` the current spans, and returns those that need a reader; see [`Spans::replace`].
     ///
-    /// Returns `None` if nothing is left to do, and the keeper must then end. This is decided and recorded under one
-    /// lock, so a new stream either keeps this keeper alive or starts the next one.
+    /// Returns `None` if nothing is left to do, and the keeper must then end. This is decided and recorded while the
+    /// state's mutex is held, so a new stream either keeps this keeper alive or starts the next one.
     pub fn replace(&self, ranges: Vec<KeyRange>) -> Option<Vec<NewSpan>> {
         let mut state = self.state.lock();
         if state.streams.is_empty() && (state.is_closed || ranges.is_empty()) {
@@ -334,6 +336,7 @@ impl Subscription {
                 return None;
             }
             let has_switched = place.span.replace(id).is_some_and(|last| last != id);
+            // `planted!` injects a deliberate bug for mutation tests. In production the next line does nothing.
             planted!("switch-repeats-events", position = if has_switched { feed.ring.floor } else { position });
             feed.ring.read(position).map(Next::Events)
         })

@@ -1,8 +1,9 @@
 //! The background tasks of an etcd gateway's watches. They run only while the gateway has watches.
 //!
 //! A *span* is a key range that the gateway reads for all its watch streams. One task, the *keeper*, chooses the spans
-//! so that they cover the *watched range* of each stream (E18). For each span, a *reader* task runs a watch of
-//! `txn`, and appends the events to the span's buffer, its *ring*.
+//! so that they cover the *watched range* of each stream, which encloses the keys of all its watchers (E18). For each
+//! span, a *reader* task runs a change feed (a watch of the crate `txn`), and appends the events to the span's buffer,
+//! its *ring*. The *hub* is the state that these tasks share with the streams.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +22,8 @@ use crate::{records, revision};
 
 /// The pause after a reader has failed.
 const PAUSE: Duration = Duration::from_millis(250);
-/// How often the keeper drops old cached pages, unused spans, and the fetches of watchers that have ended.
+/// How often the keeper drops unused spans, expired pages in the cache of old events, and the requests for such pages
+/// from watchers that have ended.
 const UPKEEP_PERIOD: Duration = Duration::from_secs(1);
 /// The most time for looking up the borders of regions. The borders only save work, so the keeper can do without them.
 const WIDEN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -49,16 +51,16 @@ pub async fn keep(hub: Arc<Hub>) {
         hub.pages.expire();
         hub.queue.lock().prune();
         metrics.watch_delay.set(hub.delay().0.as_secs() as i64);
-        // After a change, run the next round at once. A range that was watched during this round has sent no wake-up if
-        // a span covered it then, and that span may be replaced now.
+        // After a change, run the next round at once. A stream that began to watch a range during this round has sent
+        // no wake-up if a span covered the range then, and this round may have replaced that span.
         if !is_changed {
             host.before(now + UPKEEP_PERIOD.min(period), woken).await;
         }
     }
 }
 
-/// Widens each watched range to the borders of its regions. A later watch of nearby keys, such as that of a lock's next
-/// waiter, then finds a span that is already being read.
+/// Widens each watched range to the borders of its regions. A later watch of nearby keys, such as that of the next
+/// waiter for an etcd lock, then finds a span that is already being read.
 async fn widen(context: &Context, mut watched_ranges: Vec<KeyRange>) -> Vec<KeyRange> {
     let deadline = context.host().now() + WIDEN_TIMEOUT;
     watched_ranges.sort_by(|one, other| one.start.cmp(&other.start));
@@ -93,8 +95,8 @@ async fn follow(hub: &Hub, id: SpanId, keys: &KeyRange) -> Result<(), WatchError
     hub.open(id, revision::of(watch.start()), watch.handle());
     let mut assembly = Assembly::new(config.max_revision_bytes(), true);
     while let Some(batch) = watch.next().await.transpose()? {
-        // A wait for a lock does not count as a lost leader. The client gains nothing by moving to another server,
-        // which would wait for the same lock (E6).
+        // A wait for a transaction's lock does not count as a lost leader, which would end the streams that require a
+        // leader. Their clients would move to another server, which would wait for the same lock (E6).
         let is_heard = matches!(batch.stall, None | Some(Stall::Lock { .. }));
         hub.publish(id, assembly.take(batch), is_heard)?;
     }

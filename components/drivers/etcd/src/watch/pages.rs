@@ -1,8 +1,8 @@
 //! Reads old events from the stores, for watchers that are behind the gateway's buffers of recent events.
 //!
 //! A *page* has all events of one key range between two revisions. It is stored as a `Ring`, whose `floor` and `mark`
-//! are these revisions. A *reader* is the watch of `txn` that delivers the events. A few worker tasks, called *lanes*,
-//! read pages at the same time.
+//! are these revisions. A *reader* is the change feed (a watch of the crate `txn`) that delivers the events. A few
+//! worker tasks, called *lanes*, read pages at the same time.
 //!
 //! The pages lie in a cache, where watchers share them. A stream has only a weak reference to its page, so a client
 //! that stops reading pins no memory.
@@ -183,8 +183,8 @@ impl Pages {
         }
         let config = &self.context.config;
         let limits = Limits { catch_up_bytes: self.round_bytes(), batch_bytes: self.round_bytes() };
-        // This reader stops before it reaches the present. So it is `slow`: it does not subscribe to new changes at the
-        // stores.
+        // This reader stops before it reaches the present. So it has the option `slow`, with which it does not
+        // subscribe to new changes at the stores.
         let options =
             WatchOptions { previous: true, slow: true, limits, plan_bytes: self.lane_bytes(), ..Default::default() };
         let start = Start::After(revision::timestamp(after));

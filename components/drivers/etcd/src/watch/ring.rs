@@ -1,7 +1,8 @@
 //! The *ring*: a buffer in memory with all events of a key range between two revisions.
 //!
-//! The events come from a *reader*, which is a watch of `txn`. A *mark* is the reader's resolved ts, as a revision: all
-//! events up to the mark have arrived. This file also converts the reader's batches into etcd's events.
+//! The events come from a *reader*, which is a change feed (a watch of the crate `txn`). A *mark* is the reader's
+//! resolved ts, as a revision: all events up to the mark have arrived. This file also converts the reader's batches
+//! into etcd's events.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -49,8 +50,8 @@ impl Ring {
     pub fn check(&self, piece: &Piece) -> Result<(), WatchError> {
         let mut last = self.mark;
         for commit in &piece.commits {
-            // The last revision of a millisecond stands for many timestamps (E2). A resolved ts may lie among them, so
-            // more events of that revision may follow.
+            // A revision has fewer logical bits than a timestamp, so the last revision of a millisecond stands for many
+            // timestamps (E2). A resolved ts may lie among them, so more events of that revision may follow.
             let follows = commit.revision > last || commit.revision == last && revision::is_shared(last);
             if !follows {
                 let first = commit.events.first().map(key).unwrap_or_default();
@@ -80,6 +81,7 @@ impl Ring {
         while self.bytes > max_bytes {
             let Some(oldest) = self.commits.pop_front() else { break };
             self.bytes -= oldest.bytes;
+            // `planted!` switches on a deliberate bug for mutation tests. It is always false in production.
             if !types::planted!("ring-keeps-floor") {
                 self.floor = oldest.revision;
             }

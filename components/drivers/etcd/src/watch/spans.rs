@@ -1,11 +1,15 @@
 //! The *spans* of an etcd gateway: the key ranges that it reads for its watches (E18).
 //!
-//! Each span has a *reader*, which is a watch of `txn`, and a *ring*, which buffers the recent events. A ring has all
-//! events above its *floor*, up to its *mark*: the reader's resolved ts, as a revision.
+//! Each span has a *reader*, which is a change feed (a watch of the crate `txn`), and a *ring*, which buffers the
+//! recent events. A ring has all events above the revision `floor`, up to its *mark*: the reader's resolved ts, as a
+//! revision.
 //!
-//! The keys of a span never change. When the clients' watched ranges change, new spans *replace* the old one, and their
-//! readers begin at the present. The old reader goes on until its resolved ts has reached their start, so that the
-//! streams can switch without a gap. This is the *hand-over*.
+//! The keys of a span never change. Each gRPC stream has a *watched range*, which encloses the keys of all its
+//! watchers. When these ranges change, new spans *replace* the old one, and their readers begin at the present. The old
+//! reader goes on until its resolved ts has reached their start, so that the streams can switch without a gap. This is
+//! the *hand-over*.
+//!
+//! Each `planted!` switches on a deliberate bug for mutation tests, and is always false in production.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

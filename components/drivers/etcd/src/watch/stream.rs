@@ -1,13 +1,16 @@
 //! One gRPC stream of etcd's Watch service: handles its requests, and produces its responses in the right order.
 //!
-//! The gateway (the *front*) reads a few key ranges, called *spans*, and buffers the recent events of each in a *ring*.
-//! The *hub* holds them for all streams. A *mark* is a resolved ts, as a revision.
+//! The gateway (the *front*) reads a few key ranges, called *spans*. Each span has a *reader*, which is a change feed
+//! from the stores, and a *ring*, which buffers the recent events. The *hub* holds them for all streams. A *mark* is a
+//! resolved ts, as a revision.
 //!
 //! A stream has one *position*, the revision up to which it has taken events from a ring. Each of its watchers is in
 //! one of three states:
 //! - An *opening* watcher is new, and gets no events yet.
 //! - A *joined* watcher has all events up to the position, and takes the next ones together with the others.
 //! - A watcher that is *behind* catches up alone: from a ring, or by a *fetch* of older events from the stores.
+//!
+//! Each `planted!` injects a deliberate bug for mutation tests. In production it is false, or does nothing.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -77,15 +80,16 @@ pub struct WatchStream {
     /// The stream's watched range. It encloses the keys of all watchers, and of the request in `waiting` or
     /// `preparing`.
     watched_range: Option<KeyRange>,
-    /// A create request without a start revision waits here until a reader of its keys is open. The timestamp that it
-    /// takes afterwards lies inside the ring, so the watcher needs no fetch.
+    /// A create request without a start revision waits here until a reader of its keys is open. The watcher then starts
+    /// at a new timestamp, which is not older than the start of that reader's ring. So it needs no fetch.
     waiting: Option<WatchCreateRequest>,
     /// The request that waits for its timestamp. Later requests wait behind it, because clients match responses to
     /// requests by their order.
     preparing: Option<BoxFuture<'static, Result<(Prepared, i64), Error>>>,
     watchers: Watchers,
     next_id: i64,
-    /// The last value of [`Hub::broken`] that this stream has handled, by cancelling its watchers.
+    /// The last value of [`Hub::broken`] that this stream has handled, by cancelling its watchers. That value rises
+    /// when an event has arrived late, below a resolved ts.
     broken: i64,
     /// The revisions that progress requests wait for.
     progress: VecDeque<i64>,
@@ -174,8 +178,8 @@ impl WatchStream {
 
     /// Does a bounded amount of each kind of work. Returns false if there was no work.
     fn step(&mut self, task: &mut task::Context<'_>, memory: Memory<'_>) -> Result<bool, Error> {
-        // Take over the position from the sleep before any watcher is added. The hub has skipped only the events that
-        // were of no interest to the watchers that the stream had when it fell asleep.
+        // While the stream slept, the hub has advanced its position past the events that none of its watchers needed.
+        // Take that position over before any watcher is added, because a new watcher may need those events.
         if let Some(position) = self.subscription.as_ref().and_then(Subscription::wake) {
             self.watchers.position = position;
         }
@@ -276,8 +280,8 @@ impl WatchStream {
         self.subscription.get_or_insert_with(|| self.hub.subscribe()).set_watched_range(self.watched_range.clone());
         let newest = revision::of(self.hub.context.client().newest_timestamp());
         let start = request.start_revision;
-        // A watch without a start revision needs a new timestamp. From this gateway's newest revision, it would show
-        // writes that other gateways had completed before the request.
+        // A watch without a start revision needs a new timestamp. If it began at this gateway's newest revision, it
+        // would show writes that other gateways had completed before the request.
         if start == 0 && !planted!("start-from-newest") {
             self.waiting = Some(request);
         } else if start <= newest + 1 && self.hub.context.is_ready() {

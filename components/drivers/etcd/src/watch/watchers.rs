@@ -22,8 +22,8 @@ use crate::context::Context;
 /// A stream takes no further revision from a piece once the selected events have this size.
 const READY_BYTES: usize = 256 << 10;
 /// Bounds the fan-out of one revision: the most events that the watchers take together, beyond one copy of the
-/// revision. Above that, they take the revision one after the other. Otherwise a delete of 10,000 keys would put ten
-/// million events into memory for 1,000 watchers (E6).
+/// revision. Above that, each watcher counts as behind, and takes the revision alone. Otherwise a delete of 10,000 keys
+/// would put ten million events into memory for 1,000 watchers (E6).
 const MAX_SHARED_EVENTS: usize = 64 << 10;
 /// Bounds the same fan-out in bytes.
 const MAX_SHARED_BYTES: usize = 4 << 20;
@@ -69,7 +69,8 @@ pub struct Watchers {
     /// The requests for old events from the stores, by the id of the watcher that is behind.
     pub fetches: BTreeMap<i64, Fetch>,
     joined: Index,
-    /// The opening watchers, the oldest first. Each has its read of the compacted revision, until that read returns.
+    /// The opening watchers, the oldest first. One with a start revision also has a pending read of the compacted
+    /// revision, which shows whether that start is still available.
     pub opening: VecDeque<(i64, Option<Check>)>,
     /// A range that encloses the keys of all open watchers.
     pub hull: Option<KeyRange>,

@@ -33,7 +33,8 @@ use crate::typed::{Codec, IntoRange, TypedRange};
 /// is released.
 const PICKUP: Duration = Duration::from_millis(500);
 
-/// Hands the keys of a range to workers: the receiving end of a queue. Consumers of one range may run at all members.
+/// Hands the keys of a range to workers: the receiving end of a queue. Consumers of one range may run in any number of
+/// processes.
 ///
 /// Give a clone to each worker of a process. Clones share one watch, and a new key wakes only one of them.
 pub struct Consumer<K = Bytes, V = Bytes> {
@@ -105,7 +106,8 @@ impl<K, V> Consumer<K, V> {
     /// future.
     ///
     /// A commit goes on if the future is dropped during it. The key may then be gone without a result, as after
-    /// [`Error::Undetermined`]. So reserve the key, and revoke the lease in these two cases: the key then comes back.
+    /// [`Error::Undetermined`]. To lose no job, let `body` reserve the key under a lease instead of deleting it, and
+    /// revoke that lease in these two cases. The end of the lease puts the key back.
     ///
     /// # Errors
     /// The errors of `transact`, and [`Error::Undecodable`]. The key then stays in the range. This consumer skips it
@@ -160,8 +162,8 @@ impl<K, V> Consumer<K, V> {
                         ControlFlow::Continue(conflict) => retry.pause_or(conflict).await?,
                     }
                     attempt.has_failed = false;
-                    // After a conflict, look again at once, without the lookout. The rollback has freed the key, but no
-                    // watch shows a rollback.
+                    // After a conflict, look again at once, and do not wait for the watch. The rollback has freed the
+                    // key, but no watch shows a rollback.
                     found = look().await;
                 }
             }

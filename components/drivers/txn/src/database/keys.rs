@@ -78,8 +78,9 @@ impl Database {
     /// Deletes the keys of a range or a table of any size, in transactions of 512 keys. After an error a part may be
     /// gone, so call again. A key that is written meanwhile may stay. [`Transaction::delete_range`] is atomic.
     ///
-    /// At servers, their own records are not deleted: those of leases and locks, and the keys of the etcd gateway. In
-    /// an embedded store the records of leases are deleted too, if they lie in the range, so its locks end.
+    /// In a cluster of servers, the servers' own records are not deleted: those of leases and distributed locks, and
+    /// the keys of the etcd gateway. In an embedded store the records of leases are deleted too, if they lie in the
+    /// range, so its distributed locks end.
     pub fn delete_range(&self, range: impl IntoRange) -> TxnOperation<'static, ()> {
         let client = self.writer();
         let range = range.into_range().range;

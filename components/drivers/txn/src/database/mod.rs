@@ -2,11 +2,11 @@
 //!
 //! A program may embed a store, run a server in its process, or connect to remote servers. It gets the same type in
 //! each case, so `db.put("a", "1").await` and all other calls work unchanged when the program moves from one form to
-//! another. Without this type, each of the three crates would need its own copy of the API.
+//! another. Without this type, the crate for each of these forms would need its own copy of the API.
 //!
 //! The methods are thin wrappers around `Client`. They keep the store open, report slow operations, and keep a
 //! program's writes out of the servers' own records. `transact` has transactions, `keys` single reads and writes,
-//! `stale` stale reads, `watch` watches and queues, and `leases` leases, locks and elections.
+//! `stale` stale reads, `watch` watches and queues, and `leases` leases, distributed locks and elections.
 
 mod keys;
 mod leases;
@@ -32,7 +32,8 @@ use crate::pending::{Pending, TxnOperation};
 use crate::scan::Readable;
 use crate::transaction::Transaction;
 
-/// The longest time for which `close` waits for the background work that removes locks.
+/// The longest time for which `close` waits for the background work that removes the locks of transactions, and
+/// releases dropped distributed locks.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A cluster's transactional keys: from `connect`, `Store::database` or `Server::database`.
@@ -109,8 +110,9 @@ impl Database {
         }))
     }
 
-    /// Waits up to a second until the finished transactions and the dropped locks of this process have released their
-    /// keys. If a process exits without this, other processes may have to wait some seconds for those keys.
+    /// Waits up to a second until the finished transactions of this process have unlocked their keys, and its dropped
+    /// distributed locks are released. If a process exits without this, other processes may have to wait some seconds
+    /// for those keys and locks.
     ///
     /// Dropping the last clone of a connection does the same, and blocks meanwhile. The database stays usable after
     /// this call.

@@ -12,8 +12,9 @@ use crate::transaction::{Transaction, TxnOptions};
 impl Database {
     /// Runs `body` in a serializable transaction, and commits if `body` succeeds. The keys may lie in any regions.
     ///
-    /// After a conflict or a deadlock `body` runs again in a new transaction, until the timeout. So
-    /// `body` should have no other effect. It awaits its reads, also when the caller [waits](Pending::wait).
+    /// After a conflict or a deadlock `body` runs again in a new transaction, until the timeout. So `body` should have
+    /// no other effect. Inside `body`, use `.await` for the reads, even if the caller blocks on the result with
+    /// [`wait`](Pending::wait).
     ///
     /// The transactions of one process queue for a hot key. While that queue moves, the wait may last up to twelve
     /// times the timeout.

@@ -33,9 +33,9 @@ impl Database {
     /// when the store closes.
     ///
     /// # Errors
-    /// [`HistoryGone`](crate::watch::WatchError::HistoryGone) for a start that is older than the life time and has no
-    /// [`Hold`]; `OtherCluster` and `Invalid` for a wrong cursor or range. `Failed` when the store has no transactions,
-    /// or the coordinator does not answer within the timeout.
+    /// [`HistoryGone`](crate::watch::WatchError::HistoryGone) for a start that is older than `gc.life-time`, unless a
+    /// [`Hold`] has kept its versions from GC; `OtherCluster` and `Invalid` for a wrong cursor or range. `Failed` when
+    /// the store has no transactions, or the coordinator does not answer within the timeout.
     pub fn watch<R: IntoRange>(
         &self,
         range: R,

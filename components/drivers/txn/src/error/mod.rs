@@ -62,7 +62,8 @@ pub enum Error {
         /// The cause, and what to do about it.
         reason: String,
     },
-    /// A region or the oracle has refused a request, or has not answered in time. Never [`RequestError::Undetermined`].
+    /// A region or the timestamp oracle has refused a request, or has not answered in time. Never
+    /// [`RequestError::Undetermined`].
     #[error(transparent)]
     Request(RequestError),
     /// The transaction may be committed, now or later.
@@ -71,10 +72,11 @@ pub enum Error {
         /// Why the outcome is unknown.
         reason: String,
     },
-    /// A key lease was revoked or has expired, or was never granted. For a lock this means that its holder has lost it.
+    /// A lease (as in etcd) was revoked or has expired, or was never granted. A distributed lock from `Database::lock`
+    /// rests on a lease, so this error also tells its holder that it has lost that lock.
     #[error("lease {lease} has ended: take a new lease, or take the lock again")]
     LeaseEnded {
-        /// The lease. The lease of a lock has the number of the lock's token.
+        /// The lease. For a distributed lock, this id is the same number as the fencing token that its holder got.
         lease: LeaseId,
     },
     /// A stored key or value is not of the types of its table.
@@ -103,7 +105,8 @@ pub enum Error {
         /// The cause, and what to do about it.
         reason: String,
     },
-    /// The cluster is a standby, which only its replicator may write.
+    /// The cluster is a standby: a read-only copy of a primary cluster. Only the replication from that primary may
+    /// write to it.
     #[error("this cluster is a standby, and takes no writes: use the primary cluster")]
     Standby,
     /// A watch has failed. The operator `?` converts a `WatchError` into this variant.
@@ -173,7 +176,7 @@ impl Error {
         matches!(self, Self::AlreadyExists { .. })
     }
 
-    /// Whether a lease has ended, or a lock is lost. The kind is `Invalid`.
+    /// Whether a lease has ended, or the distributed lock that rests on it is lost. The kind is `Invalid`.
     pub const fn is_lease_ended(&self) -> bool {
         matches!(self, Self::LeaseEnded { .. })
     }
@@ -228,7 +231,8 @@ impl Error {
         Self::Locked { key: lock.key.clone(), holder: Timestamp(lock.lock_version) }
     }
 
-    /// Converts a store's `KeyError`. A lock becomes a conflict, so this is for callers that do not wait for locks.
+    /// Converts a store's `KeyError`. Another transaction's lock becomes a conflict, so this is for callers that do not
+    /// wait for locks.
     pub(crate) fn of_key(error: KeyError) -> Self {
         match error {
             KeyError { locked: Some(lock), .. } => Self::Conflict { key: lock.key },

@@ -18,7 +18,7 @@ pub enum WatchError {
         /// A watch can still start after this timestamp.
         oldest: Timestamp,
     },
-    /// The cursor comes from another cluster.
+    /// The cursor (the saved position from which the watch resumes) comes from another cluster.
     #[error(
         "the cursor belongs to cluster {cursor}, and this is {} {cluster}: begin again with a snapshot",
         if .cursor == .cluster { "another cluster with the id" } else { "cluster" }
@@ -35,7 +35,8 @@ pub enum WatchError {
         /// A key of that part.
         key: Bytes,
     },
-    /// The range, the cursor or the hold is not valid.
+    /// The range, the cursor or the hold (a named service GC safe point, which keeps the cursor's history) is not
+    /// valid.
     #[error("invalid watch: {reason}")]
     Invalid {
         /// The cause, and what to do about it.

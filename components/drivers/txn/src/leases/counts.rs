@@ -6,8 +6,10 @@
 //! *checkpoint* from time to time: a write of its remaining time, so that a restarted reaper does not give it the whole
 //! TTL again.
 //!
-//! Owners cannot send keep-alives during an outage. So time is measured on the *lease clock*, which runs only while the
-//! resolved ts advances.
+//! The owners of leases cannot send keep-alives during an outage. So time is measured on the *lease clock*, which runs
+//! only while the resolved ts advances.
+//!
+//! Each `planted!` switches on a deliberate bug for mutation tests, and is always false in production.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -156,8 +158,9 @@ impl Counts {
         let same = before.filter(|before| before.renewal == countdown.renewal);
         let end = same.map_or(Duration::MAX, |same| same.end).min(clock + countdown.left.min(countdown.ttl));
         let record_end = same.map_or(Duration::MAX, |same| same.record_end).min(clock + countdown.left);
-        // An ended lease with keys left is due now. So each transaction of a long revoke restarts the delay for which
-        // the other reapers wait, and they do not interfere.
+        // An ended lease with keys left is due now. Several reapers run, and all but the first one act only when a
+        // lease has been due for some delay. Each transaction of a long revoke rewrites the record, and so restarts
+        // that delay. The other reapers therefore do not interfere.
         let due = if countdown.has_ended() { clock } else { end.min(clock + countdown.checkpoint_period()) };
         let ttl = if countdown.has_ended() { Duration::ZERO } else { countdown.ttl };
         self.leases.insert(id, Count { ttl, renewal: countdown.renewal, end, record_end, due });

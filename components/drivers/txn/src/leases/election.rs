@@ -1,5 +1,5 @@
-//! Leader election for programs, as in etcd. An election is a lock whose holder publishes a value, such as its address.
-//! Observers follow the holder.
+//! Leader election for programs, as in etcd. An election is a distributed lock whose holder publishes a value, such as
+//! its address. Observers follow the holder. This has nothing to do with raft's elections.
 
 use std::time::Duration;
 
