@@ -6,12 +6,12 @@
 //! several regions, or the [`Oracle`], which is the timestamp oracle (TSO).
 //!
 //! A [`Client`] runs [`Transaction`]s and [watches](watch). [`start`] runs the background tasks of a store, such as GC.
-//! A [`Gate`] keeps timestamps that the TSO has not given away from a store. [`Leases`] make keys expire, and have
-//! locks and elections on top. [Tables](table) give types to keys and values.
+//! A [`Gate`] protects a store from requests whose timestamps lie ahead of the TSO. [`Leases`] make keys expire, as in
+//! etcd, and distributed locks and elections are built on them. [Tables](table) give types to keys and values.
 //!
-//! `docs/internals/design/transactions.md` begins the rules T9 to T26, and names the other pages that have them. In the
-//! same folder, `client-transactions.md` and `queues.md` have T32 to T39, `contention.md` describes stored procedures,
-//! and `range-locks.md` describes range locks.
+//! Labels such as T14 name the rules of the design. `docs/internals/design/transactions.md` has the first of the rules
+//! T9 to T26, and names the pages that have the others. In the same folder, `client-transactions.md` and `queues.md`
+//! have T32 to T39, `contention.md` describes stored procedures, and `range-locks.md` describes range locks.
 //!
 //! Invariants:
 //! - The primary key decides a transaction. No other key is committed or rolled back against the primary key (T14).

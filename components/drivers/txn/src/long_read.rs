@@ -82,8 +82,8 @@ impl LongRead {
             barrier.at = cluster.timestamp().await?;
         }
         let timestamp = barrier.at;
-        // Rename the barrier after the final timestamp. A resumed run knows only that timestamp, and must find the
-        // barrier to remove it.
+        // The timestamp has changed, so give the barrier of a resumable read a name that contains the final timestamp.
+        // A resumed run knows only that timestamp, and must find the barrier to remove it.
         if longest_ttl > BARRIER_TTL
             && timestamp != at
             && !is_denied

@@ -25,8 +25,8 @@ use crate::overtake::Overtake;
 /// The backoff between the tries of a request to a region or to the TSO. It starts short, because most locks are gone
 /// within a few milliseconds.
 pub const PAUSES: Pauses = Pauses::growing_ms(2, 200);
-/// The bound of the logical part of a timestamp that serves as an etcd revision. Only timestamps below it map to
-/// distinct revisions (E2).
+/// The bound of the logical part of a timestamp that serves as an etcd revision. A revision has only 12 bits for that
+/// part, so only timestamps with a logical part below the bound map to distinct revisions (E2).
 pub const LOGICAL_BOUND: u32 = 4095;
 /// The most timestamps in one request to the TSO, and so also the most callers that share one request.
 const MAX_SHARES: u32 = 1024;
@@ -255,8 +255,8 @@ impl SharedOracle {
     }
 
     /// Returns a timestamp that no other caller gets, to identify a call of a stored procedure. It normally comes from
-    /// the stock without a request, so it may be a second old. It lies above `fence`, provided that the TSO has given
-    /// `fence`.
+    /// the stock without a request, so it may be a second old. `fence` is the timestamp at or below which the region's
+    /// leader refuses such calls. The result lies above `fence`, provided that the TSO has given `fence`.
     pub async fn name(self: &Arc<Self>, fence: Timestamp, deadline: Instant) -> Result<Timestamp, RequestError> {
         let now = self.host.now();
         let (name, must_order) = {
@@ -418,7 +418,8 @@ impl SharedOracle {
     async fn serve<T: Shareable>(self: &Arc<Self>) {
         let queue = T::queue(self);
         let has_next = || queue.callers.lock().as_ref().is_some_and(|waiting| !waiting.is_empty());
-        // Fix the callers before the request is sent. Its answer may be older than the call of anyone who comes later.
+        // Choose the callers before the request is sent. Its answer may be older than the call of anyone who comes
+        // later. The `planted!` lines below break this rule for tests, and do nothing in production.
         while let Some(mut callers) = self.next_callers::<T>() {
             let asked = self.host.now();
             let mut question = T::ask(&*self.oracle, wanted(&callers));

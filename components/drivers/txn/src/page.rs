@@ -29,8 +29,9 @@ impl PageSize {
         self.0.min(wanted)
     }
 
-    /// Adapts the length to the last answer. `sizes` has the bytes of each of its entries, and `used` is the number of
-    /// entries that the caller could use.
+    /// Adapts the length to the last answer. `sizes` has the bytes of each of its entries. `used` is the number of
+    /// those entries that the caller has not dropped: for example, a scan drops the pairs that follow a lock, and reads
+    /// them again. The length rises to at most `GROWTH` times `used`.
     pub fn fit(&mut self, sizes: impl Iterator<Item = usize>, used: usize) {
         if let Some(largest) = sizes.max() {
             let most = self.0.max(GROWTH * used).min(MAX_PAGE_LENGTH);

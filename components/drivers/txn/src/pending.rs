@@ -12,7 +12,8 @@ pub struct Pending<F: ?Sized>(pub(crate) Pin<Box<F>>);
 /// One operation of a transaction.
 pub type TxnOperation<'a, T> = Pending<dyn Future<Output = Result<T, Error>> + Send + 'a>;
 
-/// An operation that opens a watch, or sets or removes a hold on the history of a watch.
+/// An operation that opens a watch, or that sets or removes a *hold*. A hold keeps GC from deleting the old versions
+/// that a watch needs to resume.
 pub type WatchOperation<T> = Pending<dyn Future<Output = Result<T, WatchError>> + Send>;
 
 impl<F: Future + ?Sized> Pending<F> {

@@ -2,7 +2,8 @@
 //!
 //! A transaction that keeps losing conflicts locks its key ranges, and the leaders then refuse other writers there. The
 //! lock serves only progress: each commit is still checked for conflicts. So leaders keep it only in memory, and may
-//! lose it at any time. To *lift* a lock is to release it.
+//! lose it at any time. To *lift* a range lock is to release it. In this file, "the lock" is the range lock, and not a
+//! transaction's lock on one key.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -30,8 +31,8 @@ const LIFT_TIMEOUT: Duration = Duration::from_secs(1);
 /// After this many failed renewals in a row, the owner releases the lock everywhere. An owner that cannot reach one of
 /// its regions must not block the writers of the other regions.
 const MAX_FAILED_RENEWALS: usize = 2;
-/// How long the owner waits for the pessimistic locks in its ranges to go. Their holders may keep them for long, and
-/// the range lock blocks all other writers meanwhile.
+/// How long the owner waits until other transactions have released their pessimistic locks on keys of its ranges. They
+/// may keep those for long, and the range lock blocks all other writers meanwhile.
 const PESSIMISTIC_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Which writers a range lock keeps out.

@@ -1,8 +1,9 @@
 //! The client's part in a switchover between a primary cluster and its standby.
 //!
 //! A cluster's *role* is primary or standby. Its *epoch* is a fencing token, and has nothing to do with a region's
-//! epoch. A standby accepts only the writes of the replicator that has the present epoch (M8). This file installs a new
-//! epoch at all regions (M9). It also stops the etcd gateway of an old primary from serving stale reads (M10).
+//! epoch. A *replicator* copies the primary's changes to the standby. A standby accepts only the writes of the
+//! replicator that has the present epoch (M8). This file installs a new epoch at all regions (M9). It also stops the
+//! etcd gateway of an old primary from serving stale reads (M10).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -24,8 +25,8 @@ const ROLE_LEASE: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(10);
 
 impl ClusterSession {
-    /// Fails if the cluster may have become a standby before `at`, which is a timestamp from the TSO. Asks the
-    /// coordinator only if the cached answer is too old.
+    /// Fails if the cluster may have become a standby before `at`, which is a timestamp from the TSO. `lease` caches
+    /// the coordinator's last answer about the role. Asks the coordinator only if that answer is too old.
     pub async fn check_role(&self, lease: &RoleLease, at: Timestamp) -> Result<(), Error> {
         if at.0 <= lease.until.load(Ordering::Relaxed) { Ok(()) } else { Box::pin(self.ask_role(lease, at)).await }
     }
@@ -42,8 +43,9 @@ impl ClusterSession {
 }
 
 impl Client {
-    /// Returns the same client with unique commit timestamps, which refuses to take timestamps while the cluster is a
-    /// standby. So after a switchover, it never shows data that a write at the new primary has already replaced.
+    /// Returns a copy of this client that refuses to take timestamps while the cluster is a standby. So after a
+    /// switchover, it never shows data that a write at the new primary has already replaced. No two commits of the copy
+    /// share a commit timestamp.
     #[must_use]
     pub fn only_in_primary(&self) -> Self {
         self.with_unique_commits().changed(|cluster| cluster.role_lease = Some(Arc::default()))

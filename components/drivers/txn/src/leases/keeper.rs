@@ -125,9 +125,9 @@ impl fmt::Debug for Keeper {
     }
 }
 
-/// Returns the moment before which the lease cannot expire. The reaper, the task that revokes expired leases, starts
-/// its count later than `called`. A tenth of the TTL is kept back, because the reaper's clock may go faster than this
-/// one.
+/// Returns the moment before which the lease cannot expire. The reaper, the task that revokes expired leases, counts
+/// the TTL from the moment at which it sees the grant or keep-alive, and that is later than `called`. A tenth of the
+/// TTL is subtracted, because the reaper's clock may go faster than the clock of this process.
 fn safe_end(called: Instant, ttl: Duration) -> Instant {
     called + (ttl - ttl / 10)
 }

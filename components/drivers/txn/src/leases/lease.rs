@@ -60,8 +60,8 @@ impl Leases {
         owner: &'a [u8],
     ) -> BoxFuture<'a, Result<Timestamp, Error>> {
         Box::pin(async move {
-            // Check the limit of leases here, at the caller. The stored procedure at the leader does not know how many
-            // leases exist.
+            // Check the limit on the number of leases here, at the caller. `submit` below has the region leader run the
+            // grant as a stored procedure, and that procedure does not know how many leases exist.
             check_grant(&self.records, ttl)?;
             let footprint =
                 Footprint { keys: vec![self.records.living(id), self.records.countdown(id)], ranges: Vec::new() };
@@ -104,8 +104,9 @@ impl Lease {
         let revoke = async move {
             let (sender, result) = oneshot::channel();
             let Self { leases, id } = self.clone();
-            // The revoke runs as a task of its own. It may hold a range lock, which would block other writers if the
-            // caller stopped polling this future (T38).
+            // The revoke runs as a task of its own. It may hold a range lock, which keeps other writers out of its
+            // keys. If the revoke ran inside this future, a caller that stopped polling would block those writers
+            // (T38).
             self.leases.client.cluster().clean_up(async move { drop(sender.send(leases.revoke(id).await)) });
             Ok(result.await.map_err(|_| Error::closed())??.is_some())
         };

@@ -28,7 +28,7 @@ const RELEASE_PAUSES: Pauses = Pauses::growing_ms(50, 1000);
 /// the background. Dropping the lock releases it in the background.
 ///
 /// A holder can lose the lock at any moment, for example while its process is paused. So [guard](Transaction::guard)
-/// each transaction that needs the lock.
+/// each transaction that needs the lock: a guarded transaction commits its writes only while the lock's lease lives.
 #[must_use = "the lock is released when it is dropped"]
 pub struct Lock {
     queue: Queue,

@@ -1,5 +1,5 @@
-//! Key leases, as in etcd: keys that are deleted unless their owner sends keep-alives. Locks and elections are built on
-//! them (X9 to X11, F1 to F4). They have nothing to do with the leader leases of the crate `lease`.
+//! Key leases, as in etcd: keys that are deleted unless their owner sends keep-alives. Distributed locks and elections
+//! are built on them (X9 to X11, F1 to F4). Key leases have nothing to do with the leader leases of the crate `lease`.
 //!
 //! For example, a service grants a lease with a time to live (TTL) of 10 s, and puts its address with that lease. A
 //! background task, the *keeper*, sends the keep-alives. When the service dies, they stop. A task of the stores, the

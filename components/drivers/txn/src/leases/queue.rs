@@ -1,5 +1,6 @@
-//! The queue of a lock or of an election (F3). Each contender has one leased key in the queue, its *place*. The key
-//! ends with the contender's fencing token, so the places are sorted by token. The first place holds the lock.
+//! The queue of a distributed lock or of an election (F3). Each contender has one key in the queue, its *place*, which
+//! is deleted when the contender's lease ends. The key ends with the contender's fencing token, so the places are
+//! sorted by token. The contender with the first place holds the lock.
 
 use std::fmt;
 use std::time::Duration;
@@ -82,6 +83,7 @@ impl Queue {
         assert_eq!(txn.start_ts(), Some(Timestamp(token.0)), "a token is the start timestamp of its join");
         // All joins write this key. So concurrent joins conflict, and joins commit in the order of their tokens: no
         // place can appear before that of the holder. A delete conflicts as a put does, and leaves nothing behind.
+        // (`planted!` switches on a deliberate bug for tests, and is false in production.)
         if !planted!("join-unordered") {
             txn.delete(self.leases.records.queue(&self.name));
         }
@@ -105,8 +107,8 @@ impl Queue {
                 [(last, _)] if *last == own => Ok(true),
                 [(last, _), (before, _)] if *last == own => {
                     self.await_change(KeyRange::prefix(before), snapshot.timestamp()).await?;
-                    // The place that has changed may have belonged to another waiter, and not to the holder. So read
-                    // the queue again.
+                    // The place that has changed may have belonged to another waiter, and not to the holder. So return
+                    // false, and the loop below reads the queue again. (`planted!` is false in production.)
                     Ok(planted!("waiter-trusts-wake"))
                 }
                 _ => Err(Error::LeaseEnded { lease: token.into() }),

@@ -104,8 +104,8 @@ impl Leases {
         };
         // The leader's "no time left" is in doubt in two cases (X13). A new leader does not know the keep-alives that
         // its predecessor answered from memory. And the leader's clock runs on during an outage, in which the owner can
-        // send none. So the lease lives until both events are a TTL old, but no longer than the time that its record
-        // stores.
+        // send no keep-alive. So the lease lives until both the change of leader and the last outage are a TTL old
+        // (`due.calm` is the time since that outage), but no longer than the time that its TTL record stores.
         let in_doubt = unwritten.unknown.max(due.ttl.saturating_sub(due.calm));
         let left = unwritten.left.max(in_doubt.min(due.left));
         if !left.is_zero() && !planted!("reaper-ignores-arrival") {
@@ -140,10 +140,11 @@ impl Leases {
     async fn reap(&self, due: Due) -> Result<Reaped, Error> {
         let began = self.client.host().now();
         let was_in_time = AtomicBool::new(false);
-        // `is_counted` checks that the record is still the one that the reaper has counted, and that its read returned
-        // in time. A read that has waited through an outage must not end the lease, because the owner could send no
-        // keep-alive (X11). Only one read must be in time, and not the retries after conflicts. Otherwise a slow revoke
-        // would never reach its fallback, which ends the lease without deleting a key.
+        // `is_counted` checks that the record is still the one from which the reaper has counted the TTL, and that its
+        // read returned in time. A read that has waited through an outage must not end the lease, because the owner
+        // could send no keep-alive (X11). It is enough that one read was in time: the retries after conflicts may be
+        // late. After several conflicts, a revoke first ends the lease without deleting a key. If each retry had to be
+        // in time, a slow revoke would never get that far, and a stream of puts could keep the lease alive.
         let is_counted = |found: Option<&Countdown>| {
             let is_same = |found: &Countdown| found.renewal == due.renewal || planted!("reaper-ignores-renewal");
             was_in_time.fetch_or(self.client.host().now() <= due.valid_until, Ordering::Relaxed);
@@ -158,7 +159,8 @@ impl Leases {
         }
         let checkpoint = |txn: Transaction| async move {
             let found = self.countdown(&txn, due.id).await?;
-            // Another reaper may have written this checkpoint.
+            // Another reaper may have written this checkpoint already. So write only if the stored time is clearly
+            // longer than the time that is left.
             let is_old = |found: &Countdown| found.left > due.left + found.checkpoint_period() / 2;
             if let Some(found) = found
                 && is_old(&found)
@@ -198,8 +200,8 @@ struct Task {
     slot: Arc<ReaperSlot>,
     counts: Counts,
     report: Report,
-    /// The most leases that may exist: clients refuse to grant more. They learn the number of leases late, so the
-    /// reaper tracks up to a tenth more (J14).
+    /// The most leases that may exist: clients refuse to grant more. Clients learn the number of leases with a delay,
+    /// and may exceed the limit. So the reaper tracks up to a tenth more (J14).
     limit: usize,
     /// Whether the reaper has ignored leases because there were too many. When it tracks fewer than `limit` again, it
     /// restarts its watch to find the ignored ones.
@@ -242,8 +244,9 @@ impl Task {
         self.has_uncounted = false;
     }
 
-    /// Watches the TTL records, and revokes the expired leases. Returns when the watch ends or must restart, when the
-    /// slot is lost, or when the cluster has a new epoch after a change of its standby role.
+    /// Watches the TTL records, and revokes the expired leases. Returns when the watch ends or must restart, or when
+    /// the slot is lost. Also returns when the cluster has a new *epoch*, a number that rises when the cluster changes
+    /// its role between primary and standby. The owners may have sent their keep-alives to the other cluster meanwhile.
     async fn follow(&mut self) -> Result<(), WatchError> {
         let leases = self.leases.clone();
         let host = leases.client.host();
@@ -260,8 +263,8 @@ impl Task {
             self.publish();
             let jobs = questions.len() + waiting.len() + writes.len();
             let is_held = self.slot.is_held() && self.slot.counter() == reaper;
-            // Let the running jobs end first. A dropped revoke would leave locks, which hold back the resolved ts in
-            // the watches of the other reapers.
+            // Let the running jobs end first. A dropped revoke would leave the locks of its transaction behind, and
+            // they would hold back the resolved ts in the watches of the other reapers.
             if !is_held && jobs == 0 {
                 return Ok(());
             }

@@ -28,9 +28,9 @@ const LOCATE_TIMEOUT: Duration = Duration::from_millis(250);
 #[derive(Clone, Copy, Default, PartialEq)]
 pub struct Counter {
     pub reaper: u64,
-    /// The cluster's epoch when the reaper began to count. The epoch rises with changes of the cluster's standby role.
-    /// A leader allows no revoke by a count from an earlier epoch, because the owner may have sent its keep-alives to
-    /// the other cluster (M10).
+    /// The cluster's epoch when the reaper began to count down the leases' TTLs. The epoch is a number that rises when
+    /// the cluster changes its role between primary and standby. A leader allows no revoke to a reaper that began in an
+    /// earlier epoch, because the lease's owner may have sent its keep-alives to the other cluster (M10).
     pub epoch: u64,
 }
 
@@ -67,7 +67,7 @@ impl ReaperSlot {
         self.state.lock().number
     }
 
-    /// Returns the reaper's id with the present epoch. The reaper calls this when it begins to count.
+    /// Returns the reaper's id with the present epoch. The reaper calls this when it begins to count down the TTLs.
     pub fn counter(&self) -> Counter {
         Counter { reaper: self.reaper, epoch: self.state.lock().epoch }
     }
@@ -88,7 +88,8 @@ impl ReaperSlot {
     }
 
     /// Notes whether the reaper's watch is stuck. A stuck reaper stops asking for its slot, so the leader gives the
-    /// slot to a reaper that may work. The stuck reaper acts as if it had got no answer, and keeps its deadlines.
+    /// slot to a reaper that may work. The stuck reaper acts as if it had got no answer: it goes on tracking expiry,
+    /// and keeps the deadlines of its leases.
     pub fn set_stuck(&self, is_stuck: bool) {
         self.state.lock().is_stuck = is_stuck;
     }

@@ -110,7 +110,8 @@ impl Leases {
         id: LeaseId,
         ttl_slack: Duration,
     ) -> Result<Duration, Error> {
-        // Read the record first: a blind put would bring a revoked lease back (X9).
+        // Read the record first: a blind put would bring a revoked lease back (X9). The `planted!` line below is that
+        // bug, for tests, and does nothing in production.
         let found = self.countdown(txn, id).await?.filter(|countdown| !countdown.has_ended());
         let start_ts = txn.start().await?;
         planted!("renewal-blind", found = found.or(Some(Countdown::full(crate::MIN_LEASE_TTL, start_ts))));
@@ -189,8 +190,9 @@ impl Leases {
 
     /// Calls `visit` with each key of a lease, until it returns false. Returns true if `visit` has accepted all keys.
     ///
-    /// At the etcd port the keys are not always sorted. A key that was put in another region than its lease's records
-    /// is listed by a *ticket* (X16), and those keys come last. A key with both kinds of entry comes twice.
+    /// The keys come from the lease's list of keys. At the etcd port they are not always sorted. If a key was put in
+    /// another region than its lease's records, its entry in the list is of a second kind, a *ticket* (X16), and those
+    /// keys come last. A key that has both a plain entry and a ticket comes twice.
     pub async fn visit_keys(
         &self,
         id: LeaseId,

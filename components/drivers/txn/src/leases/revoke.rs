@@ -140,8 +140,8 @@ impl Leases {
                 Attachment::Overwritten | Attachment::Moved => {}
             }
         }
-        // Delete `l/id` even if no lease was found. A delayed grant of this id then conflicts with this write, and
-        // cannot take effect after the revoke (F4).
+        // Delete `l/id` even if no lease was found. A grant of this id with an unknown outcome may still be on its way.
+        // It then conflicts with this write, and cannot take effect after the revoke (F4).
         txn.delete(records.living(id));
         if is_last {
             txn.delete(records.countdown(id));
@@ -167,11 +167,15 @@ impl Leases {
         let mut rest = KeyRange::prefix(self.records.listed(id, &[]));
         let mut found = Vec::new();
         loop {
-            // The commit validates this scan, so no key can join the lease meanwhile (T24).
+            // Scan through `txn`, so that the commit validates this scan, and no key can join the lease meanwhile
+            // (T24). The `planted!` branches here and below are deliberate bugs for tests, and never run in production.
             let listed = match limit {
                 _ if planted!("revoke-unvalidated") => snapshot.scan(rest.clone(), limit).await?,
                 _ => txn.scan(rest.clone(), limit).await?,
             };
+            // Find out which of the listed keys still have the lease. `sealed_claims` first makes the keys' leaders
+            // refuse the puts whose tickets are in the list, so that none of them arrives after the revoke.
+            //
             // The listed keys are read outside of `txn`, so the commit does not validate these reads. The prewrite
             // checks each key that is deleted. A key that stays may change all the time, and would starve a revoke that
             // validated it.

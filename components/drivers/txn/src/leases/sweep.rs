@@ -96,8 +96,9 @@ impl Leases {
             stale = sealed_claims(snapshot, &listed).await?;
             stale.retain(|(_, attachment)| attachment.is_stale());
         }
-        // The transaction's start timestamp is that of the seal. A ticket that was written again after it is still
-        // valid, and makes this commit fail with a conflict.
+        // The transaction takes the snapshot's timestamp, which is also that of the seal, as its start timestamp. A
+        // ticket that was written again after the seal is still valid, and makes this commit fail with a conflict. The
+        // `planted!` line is a deliberate bug for tests, and does nothing in production.
         planted!("sweep-blind", start_ts = cluster.timestamp().await?);
         let txn = Transaction::new(cluster, options(), Some(start_ts));
         stale.iter().for_each(|(entry, attachment)| self.unlist(&txn, entry, attachment));

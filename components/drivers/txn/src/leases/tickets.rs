@@ -85,14 +85,16 @@ impl Leases {
         for _ in 0..MAX_REFUSALS {
             let tickets = if needs_tickets { self.take_tickets(attached).await? } else { None };
             if needs_tickets && tickets.is_none() {
-                // A lease may have ended. That is an error only if the etcd Txn takes a branch with that lease, so the
-                // caller must run a transaction to find out.
+                // A lease may have ended. That is an error only if the etcd Txn takes a branch with that lease. So
+                // return `None`, and the caller runs a transaction to find out. (`planted!` switches on a deliberate
+                // bug for tests, and is false in production.)
                 let ended = Error::LeaseEnded { lease: attached[0].0 };
                 return if planted!("first-command-answers") { Err(ended) } else { Ok(None) };
             }
             match self.submit_with(procedure, argument.clone(), footprint, tickets).await? {
                 Submitted::Done(done) => {
-                    // An unused ticket stays, because another put of its key may rely on it.
+                    // If the command has not put a key, its ticket stays, because another put of that key may rely on
+                    // the ticket. The `planted!` block below, which deletes it, never runs in production.
                     if planted!("failed-compare-unlists") && needs_tickets && !done.has_written {
                         let txn = self.client.begin(Default::default()).await?;
                         txn.delete(self.records.ticket(attached[0].0, &attached[0].1).unwrap_or_default());
@@ -124,8 +126,8 @@ impl Leases {
 /// delete the entries. Seals the leases of the tickets first. After this call, a key can get the lease of such an entry
 /// only if that entry is written again after the snapshot, which conflicts with the delete.
 ///
-/// A stored procedure cannot send a seal. So a revoke that meets a ticket fails as a command, and runs as a
-/// transaction.
+/// A stored procedure can only read and write keys, and cannot send the request for a seal. So a revoke that meets a
+/// ticket fails as a command, and then runs as a transaction.
 pub(super) async fn sealed_claims(
     snapshot: &Snapshot,
     listed: &[(Bytes, Bytes)],

@@ -11,9 +11,9 @@ use super::value::Format;
 use crate::error::Error;
 use crate::readable::TableKey;
 
-/// No part of a tuple begins with this byte, so a prefix followed by it lies above all keys with more parts. After a
-/// string's terminating zero, this byte is the escape that continues the string, so longer strings lie above that
-/// bound.
+/// No part of a tuple begins with this byte, so a prefix followed by it lies above all keys that add more parts to the
+/// prefix. That bound takes in no longer string. A string ends with a zero byte, and a zero *inside* a string is stored
+/// as zero and this byte. So the key of `"a\0b"` lies above the bound of the prefix `"a"`.
 const ABOVE_ALL_PARTS: u8 = 0xff;
 
 /// The type of a table's keys: an integer of 16 to 128 bits, a float, `bool`, `String`, `Vec<u8>`, `()`, or a tuple of

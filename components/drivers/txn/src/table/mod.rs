@@ -162,7 +162,8 @@ impl<K: Key, V: Value> Table<K, V> {
         txn.unlease(self.key(key))
     }
 
-    /// Deletes a key until a lease ends. The key then comes back, unless it was [acknowledged](Self::acknowledge).
+    /// Reserves a key, as a worker does with a job: deletes the key until a lease ends. The key then comes back with
+    /// its value, unless it was [acknowledged](Self::acknowledge).
     pub fn reserve<'a>(
         &self,
         txn: &'a Transaction,

@@ -32,6 +32,7 @@ pub async fn close(cluster: &ClusterSession, region: &RegionDescriptor, wanted: 
     let (led, Some(Answer::Scan(scan))) = scanned.ok()? else { return None };
     let is_closed = led.id == region.id && led.epoch.version == region.epoch.version && scan.error.is_none();
     // Nothing above the TSO's answer is closed: a two-phase commit may still get such a commit timestamp from the TSO.
+    // The `planted!` line breaks this rule for tests, and does nothing in production.
     let closed = at.min(given.ok()?);
     planted!("statement-ahead-of-oracle", closed = at);
     is_closed.then_some(closed)

@@ -110,7 +110,8 @@ async fn led(cluster: &ClusterSession) -> Vec<Led> {
     }
 }
 
-/// Runs GC on a range of stored keys at full speed, up to the newest safe point that each leader knows.
+/// Runs GC on a range of stored keys (keys in the MVCC encoding) at full speed, up to the newest safe point that each
+/// leader knows.
 pub async fn gc_now(cluster: &ClusterSession, range: &KeyRange) -> Result<(), Error> {
     gc(cluster, range, Timestamp::ZERO, FAST_RATE, &mut 0).await.map(drop)
 }

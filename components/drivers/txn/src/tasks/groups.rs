@@ -30,9 +30,9 @@ const WAVE_TIMEOUT: Duration = Duration::from_millis(5);
 /// The longest timeout of a command, and the timeout of a command that names none.
 const LONGEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Identifies a queue: the region, and whether the queue is for lease keep-alives that the leader may answer from
-/// memory (X13). Those have a queue of their own. Most of them write nothing, so they must not wait behind other
-/// commands for a slow disk.
+/// Identifies a queue: the region, and whether the queue is for those keep-alives of key leases that the leader may
+/// answer from memory (X13). Their commands have `has_credit` set, and get a queue of their own. Most of them write
+/// nothing, so they must not wait behind other commands for a slow disk.
 type QueueId = (RegionId, bool);
 
 fn queue_of(queued: &QueuedCommand) -> QueueId {

@@ -61,8 +61,8 @@ impl JournalTasks {
         }
     }
 
-    /// Waits until the rows may have a version above `after`, and returns the timestamp of that version. Returns zero
-    /// if none has come within the wait.
+    /// Waits until `rows`, a range of keys in the MVCC encoding, may have a version above `after`, and returns the
+    /// timestamp of that version. Returns zero if none has come within the wait.
     async fn await_news(
         &self,
         rows: KeyRange,
@@ -124,8 +124,9 @@ impl JournalTasks {
         }
     }
 
-    /// Returns the timestamp up to which a poll may resolve the range. It must come from the TSO, or a later commit
-    /// could get a lower one (W1). The result is at or above `wanted`, unless `wanted` lies ahead of the TSO.
+    /// Returns the highest resolved ts that a poll may report. It must come from the TSO, or a later commit could get a
+    /// lower timestamp, and the watch would miss that commit (W1). The result is at or above `wanted`, unless `wanted`
+    /// lies ahead of the TSO.
     async fn closing_timestamp(&self, wanted: Timestamp) -> Result<Timestamp, RequestError> {
         let oracle = self.cluster.oracle();
         if let Some(last) = oracle.last().filter(|last| wanted != Timestamp::ZERO && wanted <= *last) {

@@ -119,7 +119,7 @@ impl Tasks {
         self.reports.is_held_back.load(Ordering::Relaxed)
     }
 
-    /// Runs GC on a range of stored keys now, at the leaders of its regions (T20).
+    /// Runs GC on a range of stored keys (keys in the MVCC encoding) now, at the leaders of its regions (T20).
     ///
     /// # Errors
     /// Fails if a region does not answer in time, or refuses. The rest of the range is not collected then.

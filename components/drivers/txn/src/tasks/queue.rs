@@ -73,8 +73,8 @@ pub(super) async fn run(cluster: ClusterSession, journal: JournalTasks, groups: 
                 }
             }
             LayerTask::Command(queued) => groups.add(queued),
-            // These tasks need no bound of their own. Each belongs to one waiting group of commands, and ends with that
-            // wait, and the store bounds its waiting requests.
+            // A group of commands needs its timestamps from the TSO. The number of these requests needs no bound here:
+            // each ends with the wait of its group, and the store bounds its waiting requests.
             LayerTask::Timestamps { count, above, responder } => {
                 let oracle = Arc::clone(cluster.oracle());
                 let deadline = host.now() + GROUP_ORACLE_TIMEOUT;

@@ -77,9 +77,10 @@ impl Barrier {
             // Stay one below the reader's timestamp. pd-server advances the safe point up to a barrier itself, and a
             // transaction at the safe point may read, but may not lock (T18).
             let at = Timestamp(oldest.get().saturating_sub(1)).max(present.minus(MAX_BARRIER_AGE));
-            // The barrier must outlast a crash of this store. A reader may pause for a life time between two reads. The
-            // crash may come before a poll has seen the first read, and only the poll after the second read sets a new
-            // barrier.
+            // The barrier must outlast a crash of this store, until the restarted store has set a new one. A reader may
+            // pause for a life time between two reads. The crash may come before a poll has seen the first read, and
+            // only the poll after the second read sets a new barrier. So the TTL is a life time plus several poll
+            // periods.
             let ttl = config.lives(1) + 4 * config.poll_period() + LARGEST_JUMP;
             // Set the flag before the request: a request that gets no answer may still have set the barrier.
             self.is_set = true;

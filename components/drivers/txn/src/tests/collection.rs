@@ -102,7 +102,8 @@ fn a_restart_ends_no_reader_that_reads_once_in_each_life_time() {
             if read == restart_after {
                 world.restart(config());
             }
-            // A short transaction makes the store set a barrier, and an application collects as early as it may.
+            // A short transaction makes the store set a barrier. Then an application advances the safe points as far as
+            // the life time allows.
             world.data();
             world.pass((19 - pause) * SECOND);
             let client = world.client.clone();

@@ -1,5 +1,8 @@
 //! Tests of *commands*, which are calls of stored procedures at a region's leader, and of their group commit (N1 to
 //! N5). Also tests the keep-alives of leases that need no write (X12).
+//!
+//! A caller that has lost an answer *retires* its command, so that the command cannot run later. A *tenure* is the
+//! leadership of one range in one term.
 
 use std::sync::atomic::Ordering;
 

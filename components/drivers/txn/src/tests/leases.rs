@@ -160,8 +160,9 @@ fn a_stream_of_puts_does_not_starve_a_slow_expiry() {
     let (mut world, leases) = world();
     let _reaper = reaper(&world);
     let lease = world.run(leases.grant(SECOND)).unwrap();
-    // Each try of the revoke is slow. So its four conflicts take longer than the two seconds after an advance of the
-    // resolved ts, within which a reaper's first read must return.
+    // After four conflicts, a revoke ends the lease without deleting a key, which the puts cannot disturb. But a reaper
+    // gives up if its revoke reads the lease more than two seconds after its watch has last advanced. Each try is slow
+    // here, so the four conflicts take longer than that. The limit must apply only to the first read.
     let shared = Arc::clone(&world.shared);
     let mut first_try = None;
     world.rule(move |request| {

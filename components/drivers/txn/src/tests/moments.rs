@@ -32,7 +32,7 @@ fn a_lock_fails_if_its_value_does_not_fit_an_earlier_read() {
         |world, txn| drop(world.run(txn.get("a"))),
         |world, txn| drop(world.run(txn.batch_get(["a"]))),
         |world, txn| drop(world.run(txn.scan(KeyRange::all(), 1))),
-        // The lock expires.
+        // This read takes a pessimistic lock on `a`. The lock expires below, because its heartbeats are refused.
         |world, txn| drop(world.run(txn.get_for_update("a"))),
     ];
     for read in reads {

@@ -1,5 +1,5 @@
-//! A caller may drop a future at any point, or stop polling it. These tests check that neither blocks other callers for
-//! long (T38).
+//! A caller may drop a future at any point, or *park* it: keep it, but stop polling it. These tests check that neither
+//! blocks other callers for long (T38).
 
 use std::sync::Arc;
 use std::time::Duration;

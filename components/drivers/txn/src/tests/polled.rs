@@ -27,8 +27,9 @@ pub struct Script {
     pub silent: Option<u64>,
     /// Whether store 1 answers that its list of recent commits does not reach back to the watch's position.
     pub is_behind: bool,
-    /// Whether the stores answer as those of release 0.3 do.
+    /// Whether the stores answer as those of the earlier release 0.3 do.
     pub is_released: bool,
+    /// A version that the stores report as late: it has come below a resolved ts that they gave earlier.
     pub late: Option<Position>,
     /// The delay of each answer to a poll.
     pub delay: Duration,

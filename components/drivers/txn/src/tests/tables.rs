@@ -150,7 +150,8 @@ fn a_value_of_another_type_is_an_error_that_names_table_and_key() {
     assert!(error.to_string().starts_with(r#"key ("ann", 2) of table "orders" does not fit"#), "{error}");
     assert_eq!(world.run(Scan::new(&client, ORDERS).all()), Err(error.clone()));
     assert_eq!(world.run(Scan::new(&client, ORDERS).key_only().all()).unwrap().len(), 2);
-    // The put is skipped, and the delete comes without its previous value.
+    // The watch reports an error for the put and for the delete, because their value does not decode. Then it skips the
+    // put, and delivers the delete without its previous value.
     world.write(|txn| ORDERS.delete(txn, ("ann", 2))).unwrap();
     (0..2).for_each(|_| assert_eq!(changes(&mut world), Some(Err(WatchError::Failed(error.clone())))));
     let rest = changes(&mut world).unwrap().unwrap();

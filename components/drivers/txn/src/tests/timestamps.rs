@@ -1,5 +1,5 @@
 //! Tests of how callers share their requests to the TSO (T17), and of the *gate*, which delays requests and answers
-//! whose timestamps the TSO has not reached yet (T11).
+//! whose timestamps the TSO has not reached yet (T11). A *question* is one request to the TSO.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -65,8 +65,8 @@ fn given_timestamps_cost_the_gate_few_questions() {
         asked += usize::from(!gate.admits(&read));
         assert_eq!(world.run(gate.admit(&read, client.host().now() + SECOND / 100)), Ok(()));
     }
-    // This TSO's clock moves in steps. So the gate's estimate may lag, and cause requests, until one request has come
-    // just after a step.
+    // The gate estimates the TSO's time from the last answer. The clock of this test's TSO moves in steps. So the
+    // estimate may lag, and cause requests, until one request has come just after a step.
     assert!(asked < 35, "{asked}");
     assert!(!gate.admits(&read_at(now(&mut world).plus(Duration::from_millis(70)))));
 }

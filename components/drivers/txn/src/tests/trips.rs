@@ -1,4 +1,5 @@
-//! Tests that a client far from the TSO or the leaders waits for no needless round trip (N7).
+//! Tests that a client far from the TSO or the leaders waits for no needless round trip (N7). A *question* is one
+//! request to the TSO. A *command* is a call of a stored procedure at a region's leader.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

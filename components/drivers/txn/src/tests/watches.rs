@@ -171,7 +171,8 @@ fn write_at_random(world: &mut World, rng: &mut Rng, count: usize) -> Vec<(Times
     written
 }
 
-/// W13: the consumer keeps a copy, and often goes on with a new watch from its last cursor.
+/// The consumer keeps a copy of the data, and often goes on with a new watch from its last cursor. It must get each
+/// change exactly once (W13).
 #[test]
 fn a_copy_equals_the_history_at_each_mark_however_often_the_watch_resumes() {
     for seed in 0..24 {
@@ -272,7 +273,8 @@ fn a_window_waits_at_a_lock() {
     assert!(text(&last.changes) == "z=v" && last.resolved > Some(commit));
 }
 
-/// W4 and W7: the commit of `a` must not overtake the secondaries, which only the watch resolves.
+/// The client dies after the commit of its primary key `a`, so only the watch resolves the secondaries. The later put
+/// of `b` must not overtake them (W4, W7).
 #[test]
 fn the_secondaries_of_a_dead_client_come_in_their_place() {
     let mut world = World::new(&["m"]);
@@ -299,7 +301,7 @@ fn a_long_transaction_is_pushed_and_a_pessimistic_lock_holds_nothing() {
     let start = world.prewrite(&["a", "z"], 60 * SECOND, true);
     world.put(&["b"], "2");
     assert_eq!(text(&world.changes(&mut watch)), "b=2");
-    // The lowest timestamp that the primary still takes.
+    // Commit at the lowest timestamp that the primary lock allows after the push.
     let client = world.client.clone();
     let commit = world.run(client.locks(KeyRange::all(), Duration::ZERO, 1)).unwrap()[0].lock.min_commit_ts;
     assert!(watch.handle().status().resolved < Some(Timestamp(commit)));
@@ -542,7 +544,7 @@ fn a_start_in_the_future_is_awaited() {
     assert!(world.shared.timestamp_questions.load(std::sync::atomic::Ordering::SeqCst) < 100);
 }
 
-/// A page ends after some thousand locks, stored keys or versions of one key.
+/// A *page*, the answer to one `Changes` request, ends after some thousand locks, stored keys or versions of one key.
 #[test]
 fn pages_end_inside_many_locks_and_many_keys() {
     let mut world = World::new(&[]);
@@ -716,7 +718,8 @@ fn one_reader_at_a_time_borrows_memory_for_its_catch_up() {
     assert_eq!(rounds(&mut world, &mut third, 12), 2);
 }
 
-/// A memory permit allows a large plan, and so fewer scans of the range (W18).
+/// Watches share a memory budget (`Spare`), which has only one permit here. A watch with a permit may make a large
+/// plan, and so needs fewer scans of the range (W18).
 #[test]
 fn a_reader_waits_for_a_memory_permit_when_its_small_plan_was_slow() {
     let mut world = World::new(&[]);
@@ -761,7 +764,8 @@ fn a_backlog_of_many_rounds_takes_one_scan_of_its_keys() {
     assert!(world.count(|request| matches!(request, Request::Changes(page) if page.versions.is_empty())) <= 4);
 }
 
-/// W15. A round has room for five changes: more than one small commit, and less than a large one.
+/// A catch-up reads the values that its plan lists, and none twice (W15). A round has room for five changes: more than
+/// one small commit, and less than a large one.
 #[test]
 fn a_backlog_reads_each_value_once() {
     for size in [3, 7] {

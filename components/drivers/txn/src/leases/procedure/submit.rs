@@ -31,8 +31,9 @@ pub enum Submitted {
     Done(Done),
     /// The command cannot run at the leader, so the caller must run a transaction.
     Unfit,
-    /// The leader has refused the command's *tickets*: the entries that a leased put writes into its lease's key list
-    /// beforehand. A revoke may have removed them, so the caller must write new ones (X17).
+    /// The leader has refused the command's *tickets*. A put with a lease writes its key into the lease's list of keys
+    /// beforehand, and that entry is a ticket. A revoke may have removed the tickets, so the caller must write new ones
+    /// (X17).
     Sealed,
 }
 
@@ -105,6 +106,7 @@ impl Leases {
                     retry.pause_or(FENCED).await?;
                 }
                 Tried::Answered(Outcome::Sealed(above)) => match &mut command.tickets {
+                    // `planted!` switches on a deliberate bug for tests, and is false in production.
                     Some(tickets) if planted!("repeat-renews-ticket") => tickets.commit_ts = above + 1,
                     _ => return Ok(Submitted::Sealed),
                 },
@@ -116,8 +118,9 @@ impl Leases {
                 }
                 Tried::Answered(Outcome::RangeLocked(key)) => {
                     obstacles += 1;
-                    // Release the old range lock first. The new one may have to wait for a transaction that waits for
-                    // the old one, which would be a deadlock.
+                    // A transaction holds a range lock on `key`, to keep other writers out. Wait behind it by taking a
+                    // shared range lock (`turn`). Release the range lock of an earlier try first. The new one may have
+                    // to wait for a transaction that waits for the old one, which would be a deadlock.
                     drop(turn.take());
                     let ranges = [footprint.to_ranges(), vec![only(&key)]].concat();
                     turn = Some(RangeLock::take(cluster, ranges, Mode::Shared).await?);
