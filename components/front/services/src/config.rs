@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The limits on the work that a store's gRPC service accepts. They follow from the budget of memory. A request beyond
-/// a limit is answered with "busy".
+/// The limits on the work that a store's gRPC service accepts. They are derived from the server's memory budget. A
+/// request beyond a limit is answered with "busy".
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KvConfig {
     /// The store works on at most this many requests at a time.
@@ -46,7 +46,8 @@ pub struct TxnConfig {
     pub range_deletes: RangeDeletes,
     /// This server has at most this many watch streams.
     pub max_watches: usize,
-    /// The key prefix below which our Rust clients store the records of their key leases.
+    /// The key prefix below which our Rust clients store their key leases. These are like etcd's leases, and are kept
+    /// as ordinary keys.
     pub lease_prefix: String,
 }
 

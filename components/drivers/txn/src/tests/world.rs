@@ -28,7 +28,7 @@ pub const SECOND: Duration = Duration::from_secs(1);
 const TICK: Duration = Duration::from_millis(10);
 /// How long a message takes.
 const LATENCY: Duration = Duration::from_millis(1);
-/// Release 0.2 knows the requests up to this one.
+/// The last kind of request that release 0.2 knows. The kind is the last byte of an encoded request.
 const LAST_RELEASED_KIND: u8 = 19;
 const PEER: Peer = Peer { id: PeerId(1), store_id: StoreId(1), role: PeerRole::Voter };
 
@@ -69,10 +69,10 @@ pub struct WorldState {
     pub timestamp_questions: AtomicU64,
     /// The extra delay of the TSO's next answers, on top of the usual latency.
     pub oracle_delay: Mutex<Duration>,
-    /// The region whose leader is the nearest replica.
+    /// The region whose leader `nearest` reports as the replica next to the client. Other regions have no such replica.
     pub near: Mutex<Option<RegionId>>,
     pub scarce_bytes: Mutex<Option<u64>>,
-    /// Whether the store is of a release without watches.
+    /// Whether the store acts like release 0.2, which has no watches.
     pub is_released: AtomicBool,
     /// The handler of requests to stores. Without one, these requests are refused, and watches read each region.
     pub store_calls: Mutex<Option<StoreCalls>>,
@@ -94,7 +94,7 @@ pub struct World {
 }
 
 impl World {
-    /// Creates a cluster whose regions have their borders at these plain keys.
+    /// Creates a cluster whose regions have their borders at these *plain* keys: user keys, before their MVCC encoding.
     pub fn new(borders: &[&str]) -> Self {
         Self::with(borders, GcConfig::default())
     }

@@ -1,9 +1,10 @@
-//! Keeps the attachments of keys to leases correct. Before a commit, the lease records of each affected key are updated
-//! to match the transaction's last write of that key (X14).
+//! Keeps the attachments of keys to leases correct. As in etcd, a key that is attached to a lease is deleted when the
+//! lease ends. Before a commit, the lease records of each affected key are updated to match the transaction's last
+//! write of that key (X14).
 //!
 //! An attached key has two records, which are ordinary keys. Its `ownership` record names the lease, and has a hash of
 //! the value. Its `listed` record is the entry in the lease's list of keys, and names the transaction that wrote the
-//! key. A *counter* is a key that the transaction has only added to; it keeps its lease.
+//! key. A *counter* is a key that the transaction has changed only by atomic adds; it keeps its lease.
 
 use bytes::Bytes;
 use types::Timestamp;
@@ -33,7 +34,8 @@ impl TxnCore {
                 _ => {}
             }
         }
-        // The counters are locked, so a read at the timestamp of the locks shows their latest leases.
+        // The commit has already taken pessimistic locks on the counters. So a read at the timestamp of these locks
+        // shows the counters' latest leases.
         let locked_at = self.with_open(|open| open.locks.as_ref().map_or(start_ts, |locks| locks.for_update_ts))?;
         for (key, lease) in leased(&Snapshot::new(self.cluster.clone(), locked_at), counters).await? {
             // Lock the records too. The previous transaction that added to this counter has also written them, and an

@@ -43,7 +43,8 @@ struct Entry {
     locked: Option<Option<Bytes>>,
 }
 
-/// How the transaction's writes of a key affect the key's attachment to a lease (X14).
+/// How the transaction's writes of a key affect the key's attachment to a lease. As in etcd, an attached key is deleted
+/// when its lease ends (X14).
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum LeaseAttachment {
     /// The transaction has only added to the stored value, so the key keeps its lease, if it has one.
@@ -60,7 +61,7 @@ pub struct Buffer {
     entries: BTreeMap<Bytes, Entry>,
     /// The pending additions. A key that is in `entries` has none, because its value is known.
     adds: BTreeMap<Bytes, Vec<Add>>,
-    /// The keys whose lease records the commit must update.
+    /// The keys whose lease records the commit must update. These records are further keys, which store the attachment.
     pub attachments: BTreeMap<Bytes, LeaseAttachment>,
     read_keys: BTreeSet<Bytes>,
     read_ranges: Vec<KeyRange>,

@@ -4,6 +4,8 @@
 //! A small transaction whose reads need validation is first tried as a *command*: one request, in which the region's
 //! leader validates the reads and writes the keys (N6). A *unique* commit, which the etcd gateway uses, must have a
 //! timestamp from the TSO that no other commit shares, because that timestamp becomes an etcd revision (E1).
+//!
+//! A `planted!` hook switches on a deliberate bug for mutation tests. All hooks are off in production.
 
 use std::ops::Range;
 use std::pin::pin;
@@ -81,8 +83,9 @@ impl Commit {
         result.map(|commit_ts| (commit_ts, protocol))
     }
 
-    /// Returns the commit as a command, if it qualifies. It must have reads to validate, all of them single keys, and
-    /// no pessimistic lock or range lock (N6).
+    /// Returns the commit as a command, if it qualifies. It must have reads to validate, all of them single keys (N6).
+    /// It must hold no pessimistic lock, and no *range lock*: an advisory lock that keeps other writers out of key
+    /// ranges.
     fn command(&self) -> Option<CommandRequest> {
         let is_plain = self.for_update_ts == Timestamp::ZERO && self.owner.cluster.range_lock == 0;
         if self.reads.is_empty()
@@ -102,7 +105,7 @@ impl Commit {
     }
 
     /// Sends the command, and returns its commit timestamp. `None` means that the command has had no effect, and never
-    /// will. The caller then tries two-phase commit, which either succeeds or reports the cause.
+    /// will. The caller then commits with prewrites, which either succeeds or reports the cause.
     async fn commit_at_leader(&self, command: CommandRequest) -> Result<Option<Timestamp>, Error> {
         let cluster = &self.owner.cluster;
         let retry = cluster.retry();
@@ -190,7 +193,7 @@ impl Commit {
     }
 
     /// Runs the second phase of a two-phase commit. The commit timestamp is taken after all keys are locked, so every
-    /// read above it meets either a lock or the new version. `too_early` is `None`, except under a planted bug.
+    /// read above it meets either a lock or the new version. `too_early` is always `None` in production.
     async fn commit_primary(
         &self,
         undetermined: &UndeterminedFlag,
@@ -237,8 +240,9 @@ impl Commit {
             return Ok(commit_ts);
         }
         // "Rolled back" is certain only if GC cannot have deleted the record of a commit. So read the safe point now,
-        // after the keys. Use the txn safe point, because only it bounds all GC passes: after a recovery, the
-        // coordinator does not know the earlier GC safe point (T18).
+        // after the keys. Use the txn safe point, which is always at or above the GC safe point. The GC safe point
+        // itself may be too low: a coordinator (PD) that was recovered after a data loss does not know its earlier
+        // value (T18).
         let safe_points = self.owner.cluster.safe_points().await.map_err(Error::undetermined)?;
         if safe_points.txn >= self.owner.start_ts {
             let reason = "an answer was lost, and the transaction is older than the safe point".to_owned();

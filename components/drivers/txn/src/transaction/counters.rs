@@ -1,5 +1,6 @@
 //! The steps of a commit before its prewrites. The commit locks the *counters*, which are the keys with a pending
-//! atomic add, and computes their sums (T33). It then updates the lease records of the keys that it writes.
+//! atomic add, and computes their sums (T33). It then updates the *lease records* of the keys that it writes. These
+//! records are further keys, which store to which etcd-style lease a key is attached.
 
 use std::pin::pin;
 
@@ -68,16 +69,17 @@ impl TxnCore {
     }
 
     /// Locks as many of the first sorted `keys` as fit one request, without waiting. Returns false if another
-    /// transaction holds one of them, or has written one after the present `for_update_ts`. So a success never needs to
-    /// move the snapshot.
+    /// transaction holds one of them, or has written one after the present `for_update_ts`. So a success reads no newer
+    /// value, and the transaction's snapshot need not move to a later timestamp.
     async fn lock_all_if_free(&self, mut keys: Vec<Bytes>) -> Result<bool, Error> {
         let _one_at_a_time = self.locking.lock().await;
         let fitting = self.cluster.batches(&keys, &|at| keys[at].len()).await?[0].end;
         keys.truncate(fitting);
         let asking = self.with_open(|open| {
             open.check_locks()?;
-            // A clone of the transaction may have locked one of the keys meanwhile. A key must be locked only once,
-            // because a second lock would hide the loss of the first one (T31).
+            // A clone of the transaction may have locked one of the keys meanwhile. A key must be locked only once. A
+            // leader that keeps locks in memory can lose the first lock, and another transaction can then write the
+            // key. A second lock would hide that write from the prewrite (T31).
             let are_new = keys.iter().all(|key| open.buffer.has_adds(key));
             match &mut open.locks {
                 Some(locks) if are_new => {

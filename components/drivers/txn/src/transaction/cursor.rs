@@ -121,8 +121,9 @@ impl Cursor {
         Ok(())
     }
 
-    /// Returns the snapshot for the next page. All pages have the same timestamp, unless [`step`](Self::step) restarts
-    /// the scan because a lock has moved the transaction's snapshot.
+    /// Returns the snapshot for the next page. All pages have the same timestamp, with one exception. A pessimistic
+    /// lock that reads a newer value moves the transaction's snapshot forward, and [`step`](Self::step) then reads the
+    /// remaining range again.
     async fn snapshot(&self) -> Result<Snapshot, Error> {
         let core = &self.txn.0;
         let at = |timestamp| Snapshot::new(core.cluster.clone(), timestamp).at_replica(core.options.replica_reads);

@@ -1,9 +1,12 @@
 //! The methods of a transaction that use key leases: they attach keys to a lease, reserve keys, and make the commit
-//! depend on a lease being alive (X9, F2).
+//! depend on a lease being alive (X9, F2). A *key lease* is like a lease of etcd: it ends unless it is renewed, and its
+//! attached keys are then deleted.
 //!
 //! A lease is stored as ordinary keys, called *records*, which the transaction reads and writes along with the user's
 //! keys. The `living` record exists while the lease is alive. A `listed` record is an entry in the lease's list of
 //! keys. An `ownership` record maps a key to its lease, with a hash of the key's value.
+//!
+//! A `planted!` hook switches on a deliberate bug for mutation tests. All hooks are off in production.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -23,8 +26,8 @@ use crate::lease_records::{
 };
 use crate::pending::{Pending, TxnOperation};
 
-/// The longest value of a reserved key. A revoke restores thousands of such values in one transaction, which must fit
-/// the size limit.
+/// The longest value of a [reserved](Transaction::reserve) key. The revoke of a lease restores thousands of such values
+/// in one transaction, which must fit the size limit.
 const MAX_RESERVED_BYTES: usize = 64 << 10;
 
 impl Transaction {
@@ -50,9 +53,12 @@ impl Transaction {
         })
     }
 
-    /// [`put_leased`](Self::put_leased) for a caller that detaches the key itself whenever it writes the key later. All
-    /// lease records are in the buffer when this returns, and need no work at the commit. So a stored procedure, whose
-    /// writes the leader takes straight from the buffer, can use it.
+    /// Like [`put_leased`](Self::put_leased), but all lease records are final when this returns, and the commit does
+    /// not update them. So a stored procedure can use it: that is a transaction which runs at a region's leader, and
+    /// whose buffered writes are applied without a commit.
+    ///
+    /// Because of this, a later put or delete of the key leaves the lease records as they are. The caller must call
+    /// `unlease` with such a write, or the key stays in the lease's list.
     #[doc(hidden)]
     pub async fn put_listed(&self, key: &Bytes, value: &[u8], lease: LeaseId) -> Result<(), Error> {
         self.or_fail(async move {
@@ -148,12 +154,13 @@ impl Transaction {
         })
     }
 
-    /// Lets the transaction commit only while a lease is alive, or while a lock is held. Pass the lease, the lock or
-    /// the lock's token.
+    /// Lets the transaction commit only while a lease is alive, or while a distributed lock (`Lock`) is held. Each
+    /// holder of such a lock has a lease of its own, and the id of that lease is the holder's fencing token (`Token`).
+    /// So pass the lease, the lock or the token.
     ///
     /// If the lease ends between this call and the commit, the commit fails with a conflict, and the next run gets
-    /// `LeaseEnded`. That holds for each [`Isolation`](crate::Isolation). A transaction without writes and locks only
-    /// learns that the lease was alive at its snapshot.
+    /// `LeaseEnded`. That holds for each [`Isolation`](crate::Isolation). A transaction without writes and pessimistic
+    /// locks only learns that the lease was alive at its snapshot.
     ///
     /// # Errors
     /// `LeaseEnded` if the transaction's snapshot has no such lease, and those of a read. Each error ends the
@@ -273,8 +280,8 @@ impl Transaction {
     async fn lease_for(&self, ttl: Duration) -> Result<LeaseId, Error> {
         let Some(id) = self.0.with_open(|open| open.lease_by_ttl.get(&ttl).copied())? else {
             let id = self.shared_lease(ttl).await?;
-            // A concurrent call on this transaction may have chosen a lease for the same TTL first. That lease then
-            // counts.
+            // A concurrent call on this transaction may have chosen a lease for the same TTL first. Then use that
+            // lease.
             return self.0.with_open(|open| *open.lease_by_ttl.entry(ttl).or_insert(id));
         };
         self.records()?.count_shared(id);

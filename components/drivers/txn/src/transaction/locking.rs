@@ -105,7 +105,8 @@ impl TxnCore {
     }
 
     /// Waits in the key queue, behind the other transactions of this process that want the same lock, and returns a
-    /// queue slot (T37). A transaction that holds a range lock does not queue.
+    /// queue slot (T37). A transaction does not queue if it holds a *range lock*: an advisory lock on key ranges, which
+    /// already keeps the other writers away.
     async fn take_queue_slot(&self, key: &Bytes) -> Result<Option<QueueSlot<'_>>, Error> {
         if self.cluster.range_lock != 0 {
             return Ok(None);

@@ -140,8 +140,8 @@ impl Transaction {
         self.write(copied(key), Write::Delete);
     }
 
-    /// Adds to a counter: an `i64` in 8 big-endian bytes. A missing key counts as zero. A leased counter keeps its
-    /// lease.
+    /// Adds to a counter: an `i64` in 8 big-endian bytes. A missing key counts as zero. A counter that is attached to a
+    /// lease (see `put_leased`) stays attached.
     ///
     /// Transactions that add to the same key do not conflict. Each locks the key during its commit, or earlier if it
     /// reads the sum.
@@ -169,8 +169,9 @@ impl Transaction {
         self.0.cluster.closed.as_ref().is_some_and(|closed| closed.prefix_of(key).is_some())
     }
 
-    /// Ends the transaction of a stored procedure without a commit, and returns its writes, which the leader then
-    /// applies. Returns `None` if the transaction is no longer open.
+    /// Ends the transaction without a commit, and returns its writes. Returns `None` if the transaction is no longer
+    /// open. This is for a *stored procedure*: a transaction that runs at a region's leader, which applies the writes
+    /// itself.
     pub(crate) fn take_mutations(&self) -> Option<Vec<Mutation>> {
         let open = self.0.state.lock().leave(Phase::Committing)?;
         Some(open.buffer.into_mutations().into_iter().map(|(mutation, _)| mutation).collect())

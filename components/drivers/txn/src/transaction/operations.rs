@@ -50,8 +50,9 @@ impl TxnCore {
         self.state.lock().open().map(work)
     }
 
-    /// Adds a read from `snapshot` to the read set, if the transaction is serializable. Returns false if a lock has
-    /// moved the transaction's snapshot during the read. The read must then be repeated.
+    /// Adds a read from `snapshot` to the read set, if the transaction is serializable. Returns false if a pessimistic
+    /// lock has moved the transaction's snapshot to a later timestamp during the read. The read must then be repeated,
+    /// so that all reads show one moment.
     fn note(&self, snapshot: &Snapshot, note: impl FnOnce(&mut Buffer)) -> Result<bool, Error> {
         let mut state = self.state.lock();
         let is_current = state.read_ts() == Some(snapshot.timestamp());

@@ -21,8 +21,9 @@ pub struct TxnOptions {
     /// Whether reads try the replica in this store before the leader. They give the same results. A transaction's first
     /// read of a region then takes two round trips to the leader, and its further reads take none.
     pub replica_reads: bool,
-    /// Whether `transact` gets priority after a conflict, so that hot keys cannot starve it. Its next run keeps other
-    /// writers away from all keys and ranges that the earlier runs have read or written.
+    /// Whether `transact`, which runs a closure again after each conflict, gets priority after a conflict, so that hot
+    /// keys cannot starve it. Its next run keeps other writers away from all keys and ranges that the earlier runs have
+    /// read or written.
     ///
     /// Those writers get conflicts meanwhile, also in `get_for_update`. So the closure should be quick, and must not
     /// wait for another transaction. A future that is kept but not polled blocks its keys for up to a minute.

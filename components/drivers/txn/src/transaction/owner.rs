@@ -2,6 +2,8 @@
 //! alive with heartbeats.
 //!
 //! A *range lock* is an advisory lock on key ranges, with which a starved transaction keeps other writers away (A2).
+//!
+//! A `planted!` hook switches on a deliberate bug for mutation tests. All hooks are off in production.
 
 use std::time::Duration;
 
@@ -102,11 +104,11 @@ impl Owner {
                     advise_lock_ttl: self.ttl_ms(),
                     ..Default::default()
                 };
-                // A failure is harmless. The lock may not exist yet. If it is lost, the prewrite takes it again, or
-                // fails.
+                // A failure is harmless. The primary lock may not exist yet. If the store has lost a pessimistic
+                // primary lock, the prewrite locks the key again, or fails.
                 let result = self.cluster.with_timeout(self.ttl / 3).call(&self.primary, request).await;
-                // Stop at a closed store. It refuses at once and its timers fire at once, so this loop would never
-                // yield.
+                // Stop if this process's store has shut down. Such a store refuses at once and its timers fire at once,
+                // so this loop would never yield.
                 if let Err(Error::Request(RequestError::Invalid { .. })) = result {
                     return std::future::pending().await;
                 }
@@ -117,7 +119,9 @@ impl Owner {
     /// Takes a pessimistic lock. Returns the key's newest value, and the timestamp at which that value was read.
     ///
     /// The first try needs no new timestamp: the store refuses the lock if the key has a version above `for_update_ts`.
-    /// A key must be locked only once: a second lock would hide the loss of the first one (T31).
+    ///
+    /// A key must be locked only once. A leader that keeps locks in memory can lose the first lock, and another
+    /// transaction can then write the key. A second lock would hide that write from the prewrite (T31).
     ///
     /// The call waits for `time`. The store gives the lock to older transactions first. Each time one of them commits
     /// the key, the wait of `time` begins again, but no such extension goes beyond `last_moment`.

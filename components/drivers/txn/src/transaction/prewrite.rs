@@ -36,7 +36,7 @@ pub enum Prewritten {
     Committed(Timestamp),
     /// The keys are locked, and the primary key must be committed.
     Locked,
-    /// A one-phase commit was not sent, because a split has divided its keys.
+    /// A one-phase commit was not sent, because its keys lie in several regions after a split.
     Divided,
 }
 
@@ -107,8 +107,9 @@ impl Prewrite<'_> {
             txn_size: self.keys.len() as u64,
             for_update_ts: self.for_update_ts.get(),
             min_commit_ts: self.min_commit_ts.get(),
-            // An etcd revision must be exactly this timestamp from the TSO. A store that cannot commit at it only locks
-            // the keys, and a second phase follows (E1).
+            // A commit of the etcd gateway must get exactly `min_commit_ts`. That timestamp comes from the TSO, so no
+            // other commit shares it, and it can be an etcd revision. A store that cannot commit at it only locks the
+            // keys, and a second phase follows (E1).
             max_commit_ts: if try_one_pc && self.owner.is_unique() { self.min_commit_ts.get() } else { 0 },
             use_async_commit,
             try_one_pc,

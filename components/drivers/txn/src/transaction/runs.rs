@@ -2,7 +2,8 @@
 //!
 //! Two means keep a transaction from losing its conflicts for ever. By default, it waits in the *key queue* of the key
 //! at which it has lost, so that the transactions of this process write that key one at a time (T37). With the option
-//! `range_locks`, it instead takes an advisory lock on all keys that its earlier runs have used (A4).
+//! `range_locks`, it instead takes a *range lock*: an advisory lock that keeps other writers away from all keys that
+//! its earlier runs have used (A4). A *slot* is a transaction's turn in a key queue.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -20,8 +21,9 @@ use crate::key_queues::{QueueSlot, Wait};
 use crate::range_lock::{Mode, RangeLock};
 use crate::ranges::joined;
 
-/// The number of conflicts after which a transaction gets a new timeout. This applies to a transaction with range
-/// locks, whose lock TTL also doubles each time, and to one that has waited in a key queue for a pessimistic lock.
+/// After each of its first `FAVOURED_LOSSES` conflicts, a transaction gets a new timeout. This applies to a transaction
+/// with range locks, whose lock TTL also doubles each time, and to one that has waited in a key queue for a pessimistic
+/// lock.
 const FAVOURED_LOSSES: u32 = 3;
 /// A run yields to queued transactions only if it has at least this much time left. With less, it might get no further
 /// run.

@@ -46,7 +46,8 @@ pub struct Open {
     pub asked: Vec<Bytes>,
     /// Whether the commit has begun to take its locks.
     pub is_committing: bool,
-    /// The leases that `put_for` has granted in this transaction.
+    /// The leases that `put_for`, the put with a TTL, has granted in this transaction. Such a key is deleted when its
+    /// lease ends.
     pub shared_leases: Vec<SharedLease>,
     /// The lease that `put_for` uses for each TTL, so that keys with the same TTL expire together (X14).
     pub lease_by_ttl: BTreeMap<Duration, LeaseId>,
@@ -100,9 +101,9 @@ impl Open {
         }
     }
 
-    /// Like `check_locks`, but also fails if a key of `asked` is not locked in the buffer. That happens if a request
-    /// for the lock of a counter was refused, and a clone has then overwritten the counter. The commit calls this
-    /// before its prewrites.
+    /// Like `check_locks`, but also fails if a key of `asked` is not locked in the buffer. That happens if the commit
+    /// was refused the lock for a key with a pending atomic add, and a clone of the transaction has then overwritten
+    /// that key. The commit calls this before its prewrites.
     pub fn check_all_locks(&self) -> Result<(), Error> {
         let unknown = self.asked.iter().find(|key| !self.buffer.is_locked(key));
         unknown.map_or_else(|| self.check_locks(), |key| Err(Error::Conflict { key: key.clone() }))

@@ -18,8 +18,8 @@ pub struct Batch<K = Bytes, V = Bytes> {
     /// The resolved timestamp, also called the *mark*. With this batch, the watch has delivered all changes up to this
     /// timestamp, and no later one. So a copy that has applied them equals a snapshot at this timestamp.
     ///
-    /// `None` if the batch ends in the middle of a large transaction, of the initial snapshot, or of a window (see
-    /// [`Order::Key`]).
+    /// `None` if the batch ends in the middle of a large transaction, of the initial snapshot, or of a *window*: all
+    /// changes between two resolved timestamps, sorted by key (see [`Order::Key`]).
     pub resolved: Option<Timestamp>,
     /// The position from which a new watch resumes with the changes after this batch.
     pub cursor: Cursor,
@@ -28,8 +28,9 @@ pub struct Batch<K = Bytes, V = Bytes> {
     /// Whether the changes are the initial pairs of [`Start::Snapshot`](super::Start::Snapshot). The last such batch
     /// has the watch's first resolved timestamp.
     pub is_snapshot: bool,
-    /// Whether the watch may miss range deletes. It is true once a store has answered whose range deletes destroy keys
-    /// without leaving a version, because no watch can show those. Embedded stores have no such range deletes.
+    /// Whether the watch may miss range deletes. Some stores destroy the keys of a range without leaving MVCC versions,
+    /// and no watch can show that. The field is true once such a store has answered. A store that is embedded in a
+    /// program never does that.
     pub misses_range_deletes: bool,
     /// Why the watch makes no progress, if that is known. Such a batch is empty, and repeats the last cursor and the
     /// last resolved timestamp.

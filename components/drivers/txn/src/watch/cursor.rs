@@ -133,8 +133,8 @@ impl Cursor {
         &self.range
     }
 
-    /// Returns the timestamp from which the cursor needs the old versions. A [hold](super::Hold) at this timestamp
-    /// keeps the cursor valid.
+    /// Returns the timestamp from which the cursor needs the old versions. A [hold](super::Hold), which is a named
+    /// service GC safe point, keeps the cursor valid if it is set at this timestamp.
     pub fn timestamp(&self) -> Timestamp {
         self.position.point().whole()
     }

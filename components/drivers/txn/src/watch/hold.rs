@@ -67,8 +67,9 @@ pub(super) async fn check_history(cluster: &ClusterSession, range: &KeyRange, at
     if at < oldest { Err(WatchError::HistoryGone { oldest }) } else { Ok(()) }
 }
 
-/// Sends an empty read at the cursor's timestamp. A store keeps a barrier below the timestamps of recent reads (T19),
-/// so this protects the cursor from GC. A failure is ignored: if the history is gone, the watch's next request says so.
+/// Sends an empty read at the cursor's timestamp. Each store sets a barrier of its own, which it keeps below the
+/// timestamps of its recent reads (T19). So this read protects the cursor's versions from GC. A failure is ignored: if
+/// the versions are gone, the watch's next request says so.
 pub(super) fn keep_history(cluster: &ClusterSession, cursor: &Cursor) -> BoxFuture<'static, ()> {
     let cluster = cluster.in_foreground();
     let key = cursor.range.start.clone();

@@ -3,6 +3,8 @@
 //! If the lock's transaction has ended or expired, its locks are resolved. If it still runs, it is *pushed*: a status
 //! check raises the `min_commit_ts` of its primary lock. The watch lists the pushed transactions in its later requests,
 //! so that the stores can advance the resolved ts past all their locks.
+//!
+//! A `planted!` hook switches on a deliberate bug for mutation tests. All hooks are off in production.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,8 +29,9 @@ use crate::resolver::{Cleared, clear_regions, transaction_of};
 /// A lock is resolved or pushed when it keeps the resolved ts this far behind the present. The attempt is repeated at
 /// the same interval.
 const RESOLVE_BACKOFF: Duration = Duration::from_millis(250);
-/// A push uses a timestamp that is this old. A primary lock is then pushed at most once in this time, however many
-/// watches push it. With the present timestamp, many watches could starve the commit.
+/// A push raises `min_commit_ts` only past a timestamp that is this old. A primary lock is then pushed at most once in
+/// this time, however many watches push it. A push forces the commit to take a new timestamp, so with the present
+/// timestamp many watches could starve the commit.
 const PUSH_AGE: Duration = Duration::from_millis(200);
 /// The watch forgets a transaction whose status it has not checked for this long. It checks the status again if it
 /// meets another lock of that transaction.
@@ -36,8 +39,8 @@ const MEMORY: Duration = Duration::from_secs(10);
 /// The timeout of the requests that resolve or push locks. It is short, because the watch reads nothing meanwhile.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// After a permission error, the watch sends no status checks for this long, because each refusal adds a line to the
-/// audit log. Meanwhile the stores resolve the locks on its behalf (J10). The watch then tries again, because its user
-/// may have become root, and the stores do not do this work for root.
+/// audit log. Meanwhile the stores resolve the locks on the watch's behalf (J10). The watch then tries again, because
+/// its user may have got the role root, and the stores do not do this work for root.
 const DENIAL_PAUSE: Duration = Duration::from_secs(60);
 /// The most bytes of primary keys in the list of pushed transactions, which goes into each request.
 const MAX_PRIMARY_BYTES: usize = 2 << 20;

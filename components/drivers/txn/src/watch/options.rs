@@ -43,13 +43,14 @@ pub struct WatchOptions {
     pub previous: bool,
     /// The order of the changes.
     pub order: Order,
-    /// A hold, which keeps the old versions that the watch needs to resume. The watch sets it at its start, and moves
-    /// it forward while the watch is read. The hold remains after the watch has ended.
+    /// A *hold*: a named service GC safe point, which keeps the old versions that the watch needs to resume. The watch
+    /// sets it at its start, and moves it forward while the watch is read. The hold remains after the watch has ended.
     ///
     /// The hold stays behind the batches by a minute, or by a quarter of its TTL if that is less. So save each cursor
     /// within that time.
     pub hold: Option<Hold>,
-    /// For tests: the watch always reads each region with a `Changes` request, and never polls whole stores (W11).
+    /// For tests: the watch always reads region by region, with `Changes` requests. It never takes the faster way,
+    /// which asks a store for the recent changes of all its regions at once (W11).
     #[doc(hidden)]
     pub slow: bool,
     #[doc(hidden)]
@@ -71,7 +72,7 @@ pub struct Limits {
     /// size.
     pub batch_bytes: usize,
     /// The most bytes of changes that the watch buffers and sorts at a time. It also bounds the list of versions for a
-    /// catch-up, if the watch has no memory permit (W15).
+    /// catch-up, if the watch has no permit from `WatchOptions::spare` (W15).
     pub catch_up_bytes: usize,
 }
 

@@ -61,8 +61,9 @@ impl Pages {
         std::mem::take(&mut self.stores.lock())
     }
 
-    /// Builds the request for the changes after the point `after`, up to the timestamp `at`. The key range is left
-    /// empty.
+    /// Builds the request for the changes up to the timestamp `at`. They begin after `after`, which is a place in the
+    /// order of (commit timestamp, key). `pushed` lists the running transactions whose `min_commit_ts` the watch has
+    /// raised. The key range is left empty.
     pub(super) fn request(&self, after: &Point, at: Timestamp, pushed: Vec<Pushed>) -> ChangesRequest {
         ChangesRequest {
             after_ts: after.commit.0,
@@ -114,8 +115,8 @@ impl Pages {
         Ok((response, inside.or(beyond.map(|rest| (rest.start, Timestamp::ZERO)))))
     }
 
-    /// Reads the changes of `ranges` into a round, from several regions at a time (W12). Stops early if the round will
-    /// be discarded anyway.
+    /// Reads the changes of `ranges` into a round, from several regions at a time (W12). Stops early if the watch will
+    /// discard the round anyway, because the round makes no progress or has overflowed its memory.
     pub(super) async fn fill(
         &self,
         round: Round,
@@ -228,8 +229,9 @@ impl Pages {
 
 /// Clears the stall that a request has reported, when the request ends or is dropped because polls were faster.
 ///
-/// The next batch would clear the stall too, but it may come much later. Meanwhile a server would end the stream,
-/// because it takes such a stall to mean that it is cut off from the cluster (W19).
+/// The watch's next batch would clear the stall too, but it may come much later. A server that runs the watch for a
+/// remote client would meanwhile end the client's stream, because it takes such a stall to mean that it is cut off from
+/// the cluster (W19).
 struct Named<'a> {
     handle: &'a WatchHandle,
     stall: Option<Stall>,

@@ -4,6 +4,8 @@
 //! *cover*: the ranges for which it holds a valid leader lease. It takes the answer from its *journal*, a list in
 //! memory of the recent commits in watched ranges. The keys that no answer includes are *gaps*, and are read from their
 //! regions with `Changes` requests. *News* is a store's notice that the range has a new version.
+//!
+//! A `planted!` hook switches on a deliberate bug for mutation tests. All hooks are off in production.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -43,7 +45,8 @@ pub(super) struct Polls {
     /// The last covers that together included the whole range. While the stores return the same covers, a round need
     /// not check that again, which could mean a walk over 100,000 regions.
     spanning: Vec<Arc<KeySet>>,
-    /// The poll that `await_news` has sent, with its starting point and its store. The next round uses its answer.
+    /// The poll that `await_news` has sent, with the watch's position at that time and the polled store. The next round
+    /// uses its answer.
     awaited: Option<(Point, StoreId, Flying)>,
     /// A moving average of the time that the polls of a round take.
     usual: Duration,

@@ -7,6 +7,9 @@
 //! If the backlog does not fit one round, the reader catches up in one of two ways (W15). A *plan* lists the oldest
 //! versions without their values, and later rounds fetch them piece by piece. A *window* is one scan that delivers all
 //! changes in key order.
+//!
+//! A *memory permit* comes from a budget that many watches share, and allows a large plan. A `planted!` hook switches
+//! on a deliberate bug for mutation tests. All hooks are off in production.
 
 use std::time::Duration;
 
@@ -149,9 +152,9 @@ impl Reader {
 
     fn is_worth_giving(&self, batch: &Batch) -> bool {
         let is_wanted = self.handle.wanted() > self.handle.status().resolved.unwrap_or_default();
-        // Only a blind reader holds an empty batch with a new resolved ts back. If the consumer later requests that
-        // resolved ts, no round begins, because the reader has already reached it. The consumer then waits for the next
-        // regular round, and only a blind reader begins that soon.
+        // Only a blind reader may withhold an empty batch that has a new resolved ts. If the consumer later requests
+        // that resolved ts, no round begins, because the reader has already reached it. The consumer then waits for the
+        // next regular round, and only a blind reader's rounds are frequent enough for that.
         let is_awaited = batch.resolved.is_some() && (is_wanted || self.owes_mark || !self.polls.stores.is_blind());
         !batch.changes.is_empty() || is_awaited || self.cluster.host().now() >= self.mark_due
     }
@@ -320,8 +323,9 @@ impl Reader {
         };
         let rest = KeyRange::new(scan.next_key.clone(), self.cursor.range.end.clone());
         let (response, next) = self.pages.page(&request, &rest, scan.next_key_done).await?;
-        // A lock cannot lower the scan's end, because the earlier keys were already delivered up to that end. So the
-        // scan must wait until the lock is resolved or pushed (W15).
+        // A lock cannot lower the scan's end timestamp, because the earlier keys were already delivered up to that
+        // timestamp. So the scan must wait until the lock is resolved, or its `min_commit_ts` is pushed above the end
+        // (W15).
         if response.resolved_ts < scan.until.0 && !planted!("window-lowered") {
             let has_moved = self.locks.clear(response.locks, scan.until).await;
             if !has_moved {

@@ -20,7 +20,8 @@ const POINT_BYTES: usize = 64;
 /// What a round is for (W15).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// The round reads the latest changes. If its scan finds more than fit the round's memory, the scan is abandoned.
+    /// The round reads the latest changes. If it scans regions, and finds more changes than fit its memory, the scan is
+    /// abandoned.
     Follow,
     /// The round is a plan: it lists the points of a backlog.
     Plan,
@@ -38,7 +39,8 @@ pub(super) struct Round {
     pub(super) now: Timestamp,
     /// Whether `until` was lowered because the changes did not fit the round's memory.
     pub(super) is_cut: bool,
-    /// Whether the scan was stopped for that lack of memory. The answers then do not include the whole range.
+    /// Whether the scan of the regions was stopped for that lack of memory. The answers then do not include the whole
+    /// range.
     pub(super) is_abandoned: bool,
     /// Whether the size limit of the round or of an answer has lowered `until`. More changes are then ready to be read.
     pub(super) has_more: bool,
@@ -210,8 +212,8 @@ impl Ready {
 mod tests {
     use super::*;
 
-    /// Many old transactions were pushed to 900, and the lock of a dead client keeps another store at 500. The round
-    /// must keep that lock, or it is never resolved (W7).
+    /// The `min_commit_ts` of many old transactions was pushed to 900, and the lock of a dead client keeps the resolved
+    /// ts of another store at 500. The round must keep that lock in its list, or the lock is never resolved (W7).
     #[test]
     fn pushed_locks_do_not_hide_the_lock_that_holds_a_round() {
         let lock =

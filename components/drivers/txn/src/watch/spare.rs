@@ -16,7 +16,7 @@ pub struct Spare {
     lent: Arc<AtomicUsize>,
 }
 
-/// A memory permit. It lets a reader's plan keep [`CATCH_UP_BYTES`], until it is dropped.
+/// A memory permit. It lets the plan of one watch use [`CATCH_UP_BYTES`], until the permit is dropped.
 pub(super) struct MemoryPermit(Spare);
 
 impl Spare {

@@ -5,6 +5,8 @@
 //! and only tells that version's timestamp. `Poll` returns the changes within the store's cover. Both *subscribe* the
 //! range: the store then records the range's commits in its *journal*, a list in memory. A *round* is the set of
 //! requests that moves the watch to its next resolved ts.
+//!
+//! A `planted!` hook switches on a deliberate bug for mutation tests. All hooks are off in production.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,8 +29,8 @@ const NEWS_WAIT: Duration = Duration::from_secs(1);
 const COMMON_STEP_NANOS: u64 = 50_000_000;
 /// The timeout of a request to a store, including the wait for news.
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// The longest time for which the opening of a watch waits for its subscriptions. A store that is subscribed later only
-/// costs one scan of its part.
+/// The longest time for which the opening of a watch waits for its subscriptions. If a store is subscribed later, its
+/// journal lacks the first commits. That only costs one scan of the store's part of the range.
 const SUBSCRIBE_TIMEOUT: Duration = Duration::from_millis(200);
 /// How often each store is asked for its list of the stores that have the range. A new follower is thus found and
 /// subscribed, and has a journal before it becomes the leader.
@@ -57,8 +59,8 @@ pub(super) struct Stores {
     /// The store that alone has answered for the whole range in the last round, if it supports polls that wait for
     /// news. Its poll then replaces the `News` request.
     sole: Option<StoreId>,
-    /// Until this moment, an abandoned poll may still be waiting at the sole store, and no further waiting poll is
-    /// sent. The reader abandons such a poll whenever its consumer requests a resolved ts, so they could pile up.
+    /// Until this moment, an abandoned poll may still be waiting at the store `sole`, and no further waiting poll is
+    /// sent. The watch abandons such a poll whenever its consumer requests a resolved ts, so these polls could pile up.
     poll_waits_until: Instant,
     /// Carries the outcomes of `News` requests. The channel has at most one for each store, so it needs no bound.
     sender: mpsc::UnboundedSender<Heard>,

@@ -1,5 +1,7 @@
 //! A watch as a `Stream` of batches. This file opens a watch, and repeats an empty batch each second (the *beat*) while
 //! the reader, which fetches the changes, has nothing to deliver.
+//!
+//! A `planted!` hook switches on a deliberate bug for mutation tests. All hooks are off in production.
 
 use std::fmt;
 use std::pin::Pin;
@@ -36,7 +38,7 @@ pub struct ByteWatch {
     start: Timestamp,
     renewal: Option<Renewal>,
     /// The last batch without its changes, which the beat repeats. `None` while the watch's start lies in the future,
-    /// because a cursor must never lie in the future.
+    /// because a resume refuses a cursor that lies in the future.
     repeat: Option<Batch>,
     beat: Option<BoxFuture<'static, ()>>,
 }
@@ -98,8 +100,8 @@ impl Client {
         if !options.slow {
             stores.subscribe().await;
         }
-        // Take the start timestamp after subscribing. The stores' lists of recent commits then reach back to the start,
-        // and the watch needs no scan.
+        // Take the start timestamp after subscribing. A subscribed store lists the range's commits in memory. These
+        // lists then reach back to the start, and the watch needs no scan.
         let now = self.timestamp().await?;
         let position = match start {
             Start::Now => Position::At(Point::mark(now)),

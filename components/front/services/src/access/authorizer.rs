@@ -26,8 +26,8 @@ pub struct Authorizer(Arc<Parts>);
 
 struct Parts {
     rules: watch::Sender<Arc<Rules>>,
-    /// Rises with each new policy and each change of `is_member`. A request compares it to notice a change without a
-    /// lock.
+    /// Rises with each new policy and each change of `is_member`. A request compares it to notice a change without
+    /// locking `rules`.
     generation: AtomicU64,
     /// Whether this process has joined its cluster and is not removed. Only then do changes of the policy reach it
     /// (J18).
@@ -45,7 +45,8 @@ struct Parts {
     /// The names of the client certificates that are connected to the main port. Each connection holds a strong
     /// reference to its name's entry.
     connected: Mutex<BTreeMap<Arc<str>, Weak<Connected>>>,
-    /// The limits that are divided among the users, such as those of connections and of watches, by their names.
+    /// The server's limits that are divided among the users, such as those of connections and of watches. The key is
+    /// the limit's name.
     shares: Mutex<BTreeMap<&'static str, Shares>>,
 }
 
@@ -111,8 +112,8 @@ impl Authorizer {
         })
     }
 
-    /// Sets the stores that were removed from the cluster. Their calls are refused, although they have a store's
-    /// certificate (J18).
+    /// Sets the stores that were removed from the cluster. Their calls are refused, although they still have a store's
+    /// certificate, which otherwise has all rights (J18).
     pub fn set_removed(&self, stores: BTreeSet<StoreId>) {
         *self.0.removed_stores.write() = stores;
     }
@@ -153,8 +154,8 @@ impl Authorizer {
         self.0.rules.subscribe()
     }
 
-    /// Returns the time since the last new policy, or since the start. While that time is short, a refused retry may
-    /// have an earlier copy that was allowed (J12).
+    /// Returns the time since the last new policy, or since the start. While that time is short, a refused request may
+    /// be the retry of one that the earlier policy has allowed. Its outcome is then unknown (J12).
     pub fn age(&self) -> Duration {
         self.0.installed.lock().elapsed()
     }
@@ -200,8 +201,9 @@ impl Authorizer {
         })
     }
 
-    /// Returns the names of the certificates that are connected to the main port, except those of stores. Rights are
-    /// not enabled while one of these names has no user, unless that is forced (J8).
+    /// Returns the names of the certificates that are connected to the main port, except those of stores. Turning
+    /// rights on would lock out each of these names that has no user. So that is refused then, unless it is forced
+    /// (J8).
     pub fn connected(&self) -> Vec<String> {
         let connected = self.0.connected.lock();
         connected.iter().filter(|(_, alive)| alive.strong_count() > 0).map(|(name, _)| name.to_string()).collect()

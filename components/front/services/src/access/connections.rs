@@ -1,9 +1,10 @@
 //! Divides a port's limit of connections among the users, so that one application that leaks connections cannot lock
 //! the others out (J19).
 //!
-//! A user's *share* is the part of the limit that it may hold: no more than is still free. A connection counts for the
-//! user of its certificate, or for the first user who logs in on it. A connection without a user is *anonymous*. Root
-//! and the stores have no share, and only the port's limit applies to them.
+//! A user's *share* is the part of the limit that it may hold: at most as many connections as are still free, so a
+//! single user gets half. A connection counts for the user of its certificate, or for the first user who logs in on it.
+//! A connection without a user is *anonymous*. Root and the stores have no share, and only the port's limit applies to
+//! them.
 //!
 //! For example, an etcd client with a password connects, and is anonymous at first. When it logs in as `shop`, the
 //! connection moves into the share of `shop`. If the anonymous connections have used up their places at such a port, a
@@ -26,8 +27,9 @@ const ANONYMOUS_SHARE: usize = 16;
 /// At a port where clients can log in with a password, the anonymous connections also get a user's share, under this
 /// name.
 const NO_LOGIN: &str = "(no login)";
-/// A machine that has about the most anonymous connections evicts one at most once in this time. The evicted client
-/// connects again at once. It must then be refused, so that it backs off and does not evict the next one.
+/// A new connection from a machine that has the most anonymous connections, or one fewer, evicts an old one at most
+/// once in this time. The evicted client connects again at once. It must then be refused, so that it backs off and does
+/// not evict the next one.
 const PUSH_INTERVAL: Duration = Duration::from_millis(100);
 const TOO_MANY_ANONYMOUS: &str = "too many connections have no user: log in, or ask for `raftyard ctl user add USER`";
 
@@ -53,7 +55,7 @@ struct AnonymousConnections {
 #[derive(Default)]
 struct Login {
     connections: OnceLock<Arc<Connections>>,
-    /// The first user who has logged in on the connection, or has shown a token.
+    /// The first user who has logged in on the connection, or has sent the auth token of an earlier login.
     user: OnceLock<Arc<str>>,
     /// Wakes the connection's task after a login, and when the connection is evicted.
     wake_up: Notify,
@@ -62,7 +64,7 @@ struct Login {
 /// The party against whose share a connection counts.
 #[derive(PartialEq)]
 enum Holder {
-    /// Root, a store, or any caller while rights are off.
+    /// Root, a store, or any caller while authentication is disabled.
     Root,
     User(Arc<str>),
     Anonymous,
@@ -94,8 +96,8 @@ impl Authorizer {
     }
 }
 
-/// Moves the connection of a request into the share of `user`, who has logged in or has shown a token. Only the first
-/// user of a connection counts.
+/// Moves the connection of a request into the share of `user`, who has logged in or has sent its auth token. Only the
+/// first user of a connection counts.
 ///
 /// # Errors
 /// The user has used its share up. The connection then stays open and counts as before, because the client of a closed

@@ -1,4 +1,5 @@
-//! Authorizes each request at the main port by its path, before any service sees the request.
+//! Authorizes each request at the main port (that of TiKV's and PD's protocols) by its path, before any service sees
+//! the request.
 //!
 //! A request that another server has forwarded arrives with that server's certificate, which has all rights. So the
 //! forwarding server names the original caller in a header, and this file reads and writes that header (J4).

@@ -1,8 +1,8 @@
 //! Authorization (RBAC): decides who may make which request, at all ports of a server (J3).
 //!
-//! Several applications share one cluster, and reach it by TiKV's protocol, by etcd's protocol and by HTTP. One
-//! *policy* of users and roles must hold on all these ways. Otherwise a key that one port protects could be read at
-//! another port.
+//! Several applications share one cluster. They reach it by TiKV's protocol at the *main port*, by etcd's protocol at
+//! the *etcd port*, and by HTTP. One *policy* of users and roles must hold on all these ways. Otherwise a key that one
+//! port protects could be read at another port.
 //!
 //! The authorizer, [`Authorizer`], has the server's copy of the policy. A check has two steps. For example, the user
 //! `shop` sends a Put of `blog/1` to the etcd port. First the port asks the authorizer to [admit](Authorizer::admit)
@@ -103,8 +103,8 @@ impl Access {
         })
     }
 
-    /// Takes `count` places of a server's limit, such as that of watches, out of the caller's share (J19). If a user
-    /// has used its share up, the audit log gets a line.
+    /// Takes `count` places of a server's limit, such as that of watches. They come out of the caller's *share*: the
+    /// part of the limit that one user may hold (J19). If a user has used its share up, the audit log gets a line.
     pub(crate) fn take(&self, shares: &Shares, count: usize) -> Result<Share, Denial> {
         let user = self.rights().limited_user();
         if user.is_some()
@@ -195,7 +195,7 @@ pub fn denied(refusal: Refusal) -> Status {
     Status::new(code, refusal.to_string())
 }
 
-/// Returns random bytes for the salt of a password or for a token.
+/// Returns random bytes for the salt of a password or for an auth token.
 ///
 /// # Panics
 /// When the system gives no random bytes.

@@ -14,7 +14,7 @@ use super::guard::decode_caller;
 use super::{Access, CALLER};
 
 /// The sender of a request. It is displayed as `user/name@IP`, without the parts that are unknown. Unlike an `Access`,
-/// it keeps no token and no policy alive, so samples can store it.
+/// it keeps no auth token and no RBAC policy in memory, so samples can store it.
 #[derive(Clone, Default)]
 pub(crate) struct Client {
     user: Option<Arc<str>>,
@@ -59,8 +59,8 @@ pub(crate) fn note_origin<B>(request: &mut Request<B>) {
         return;
     }
     let mut access = Access::of(request.extensions());
-    // Without TLS, the header of a forwarded request gives the caller's address. With TLS, `guard.rs` has already
-    // decided whether to believe this header.
+    // If another server has forwarded the request, the header `CALLER` has the original caller's address. Without TLS,
+    // take the address from there. With TLS, `guard.rs` has already decided whether to believe this header.
     if access.0.is_none()
         && let Some(caller) = headers.get(CALLER).and_then(decode_caller)
     {

@@ -1,5 +1,9 @@
 //! The table of the permission (`Need`) that each path demands, at each port. A path that is not listed needs root, so
 //! a new call is safe by default.
+//!
+//! `User` demands any user, and `Writer` one that is not read-only. `Monitor` demands the built-in role that sees the
+//! cluster's state, and `MonitorKeys` also the right to read all keys. `Hold` demands the built-in role that may keep
+//! old versions from GC.
 
 use axum::http::Method;
 use rights::Need::{self, Hold, Monitor, MonitorKeys, Nothing, Root, User, Writer};
@@ -31,9 +35,9 @@ pub(super) fn need(port: Port, method: &Method, path: &str) -> Need<'static> {
     }
 }
 
-/// Returns whether a server may serve a path while it is outside of its cluster, and so does not know the present
-/// policy (J18). Such a path returns no stored value, and the server does not call another server with its own rights
-/// for it.
+/// Returns whether a server may serve a path before it has joined its cluster, or after it was removed. It then does
+/// not know the present RBAC policy (J18). Such a path returns no stored value, and the server does not use its own
+/// rights to call another server for it.
 #[rustfmt::skip]
 pub(super) fn is_served_outside_cluster(port: Port, path: &str) -> bool {
     let first = path.split('/').nth(1).unwrap_or_default();
@@ -43,7 +47,7 @@ pub(super) fn is_served_outside_cluster(port: Port, path: &str) -> bool {
             "pd" | "pdpb.PD" | "raftyard.coordinator.Coordinator" | "keyspacepb.Keyspace" | "meta_storagepb.MetaStorage"
             | "etcdserverpb.KV" | "etcdserverpb.Cluster"
             // `ctl init`, joining and recovery need these paths. They are open to all callers, because a store's
-            // certificate may have any name while rights are off.
+            // certificate may have any name while authentication is disabled.
             | "raftyard" | "status" | "raft" | "raftyard.cluster.Cluster" | "raftyard.cluster.Policies"
             | "raftyard.coordinator.Witness" | "raftyard.transport.StoreTransport"
             | "raftyard.transport.SnapshotTransport"),
@@ -90,8 +94,8 @@ fn main_call(service: &str, call: &str) -> Need<'static> {
         // This service does not exist here, but client-go calls it without being asked to.
         ("resource_manager.ResourceManager", "AcquireTokenBuckets") => User,
 
-        // Rights can be on only after the cluster's kind (raw or transactional) is decided (J8). From then on, this
-        // call only reads the kind.
+        // This call decides whether a new cluster is raw or transactional. Authentication can be enabled only after
+        // that decision (J8), so for a user the call only reads the result.
         ("raftyard.coordinator.Coordinator", "DecideKind") => Writer,
 
         // The service safe point `gc_worker` moves the GC safe point, so its handler also demands root.

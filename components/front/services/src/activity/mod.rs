@@ -9,7 +9,7 @@
 //! - A port reports each request once, even if its client has gone. It does not report a request that is meant to wait,
 //!   such as the long poll of a watch.
 //! - A request from another store can appear in the slow log, but does not count as a client's load.
-//! - A quick request causes no allocation here. Only a request that becomes a sample takes a lock.
+//! - A quick request causes no allocation here. Only a request that becomes a sample locks a mutex.
 
 mod slow;
 mod top;
@@ -44,7 +44,7 @@ pub(crate) enum Source {
     Main,
     /// A client's request at the etcd port.
     Etcd,
-    /// A step of another request. It does not count as load.
+    /// A request that a store sends as a step of a client's request. It does not count as load.
     Inner,
 }
 
@@ -152,8 +152,8 @@ impl<'a> Running<'a> {
         assert!(!self.has_ended, "a request is reported once");
         self.has_ended = true;
         self.report.bytes += answer_bytes;
-        // The key that has blocked the request may be an internal record of a lease, which no client knows. Report the
-        // request's own key then.
+        // The key that has blocked the request may be an internal record of an etcd lease, which no client knows.
+        // Report the request's own key then.
         let obstacle = self.waits.obstacle().map(|stored| stored.strip_prefix(ETCD_KEYS).unwrap_or(self.report.key));
         let report = Report { conflict: self.report.conflict.or(obstacle), ..self.report };
         let total = self.waits.elapsed();

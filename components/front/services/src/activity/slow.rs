@@ -1,5 +1,5 @@
-//! Keeps the most recent slow requests of a server in memory. They include those for which the server's log has skipped
-//! the line.
+//! Keeps the most recent slow requests of a server in memory. They include those that got no line in the server's log,
+//! which limits the rate of such lines.
 
 use std::collections::VecDeque;
 

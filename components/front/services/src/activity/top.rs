@@ -81,7 +81,7 @@ impl Second {
 /// Estimates the load of one server by client, prefix and key.
 pub struct Sampler {
     draws: AtomicU64,
-    /// A copy of the stride of `current`, which requests read without the lock.
+    /// A copy of the stride of `current`, which requests read without locking that mutex.
     stride: AtomicU64,
     current: Mutex<Second>,
     /// The finished seconds with their exact lengths, the oldest first. `top` uses only these, so that all stores
@@ -182,7 +182,8 @@ impl Sampler {
     }
 }
 
-/// Returns the start of a key as printable text. The key of a table's row is shown by its parts.
+/// Returns the start of a key as printable text. A key of the client library's typed tables is shown by its decoded
+/// parts.
 pub(super) fn key_name(key: &[u8]) -> String {
     if key.is_empty() || key == ETCD_KEYS {
         return "(no key)".to_owned();

@@ -17,8 +17,8 @@ use super::logins::{Logins, Machine};
 use super::needs::{Check, NO_NAME, auth_error};
 use crate::access::{Access, Authorizer};
 
-/// A change of the policy waits at most `COPY_TIMEOUT` for the next policy to reach this server. The change fails after
-/// `MAX_VAIN_WAITS` waits in which none came.
+/// A change of the policy waits at most `COPY_TIMEOUT` for the next version of the policy to reach this server. The
+/// change fails after `MAX_VAIN_WAITS` waits in which no new version came.
 const COPY_TIMEOUT: Duration = Duration::from_millis(200);
 const MAX_VAIN_WAITS: usize = 25;
 /// The longest password. The limit makes sure that each password fits into the message of a login.
@@ -55,7 +55,7 @@ impl Auth {
         self.front.config().level.load(Ordering::Relaxed)
     }
 
-    /// Checks a user's password, and returns its token (J16).
+    /// Checks a user's password, and returns the user's auth token (J16).
     pub(super) async fn log_in(&self, access: &Access, login: pb::AuthenticateRequest) -> Result<String, Error> {
         let pb::AuthenticateRequest { name, password } = login;
         if !self.authorizer.rules().policy().enabled {
@@ -156,7 +156,7 @@ impl Auth {
             // The request runs in a task, because the audit log must name the caller even if the caller disconnects.
             let mut asked =
                 tokio::spawn(ask(self.admin.clone(), access.clone(), rules.policy().revision, change.clone()));
-            // Free the lock as soon as the new policy is here: the next change needs only that, while the leader's
+            // Release `turn` as soon as the new policy is here: the next change needs only that, while the leader's
             // answer may wait for a slow store. A change without an effect brings no new policy, so the answer ends the
             // wait too.
             let answer = layer::unless(timeout(COPY_TIMEOUT, access.clone().changed()), &mut asked).await;
@@ -172,8 +172,8 @@ impl Auth {
     }
 }
 
-/// Writes a failed login to the audit log when it is dropped. So a caller that disconnects before the refusal is logged
-/// too. A successful login forgets this guard.
+/// Writes a failed login to the audit log when it is dropped. So the login is logged even if its caller disconnects
+/// before the refusal. A successful login calls `mem::forget` on this guard.
 struct Attempt<'a> {
     access: &'a Access,
     /// The name is logged only if such a user has a password. Any other name may be a password that was typed into the

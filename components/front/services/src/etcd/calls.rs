@@ -146,7 +146,7 @@ pub(super) fn enter(
 }
 
 impl Service {
-    /// Finds the caller of a request by its token or its certificate (J1), and checks that it may use `path`.
+    /// Finds the caller of a request by its auth token or its certificate (J1), and checks that it may use `path`.
     pub(super) fn admit(&self, request: &Request, path: &Uri) -> Result<Access, Status> {
         static TOKEN: HeaderName = HeaderName::from_static("token");
         let headers = request.headers();
@@ -234,8 +234,8 @@ impl Service {
         let (kind, bytes) = (C::LABEL.value(), message.len());
         let report = Report { kind, access: &access, source: Source::Etcd, key: &key, bytes, conflict: None };
         let mut running = self.activity.begin(report);
-        // The request keeps its slot in the user's window (J20) until the answer is encoded, because encoding is much
-        // of the work of a large Range.
+        // `fairness` limits how many requests of one user run at a time (J20). The request keeps its slot there until
+        // the answer is encoded, because encoding is much of the work of a large Range.
         let (verdict, _slot) = match self.bounds.fairness.enter(access.rights(), request.cost(), bytes) {
             Entry::Now(slot) => (verdict, slot),
             Entry::Later(waiter) => {
@@ -244,8 +244,8 @@ impl Service {
             Entry::Never(busy) => (verdict.and(Err(Error::of_bound(busy))), None),
         };
         let answer = match verdict.map(|leases| (leases, self.bounds.admission.admit(message.len()))) {
-            // A standby cluster answers "standby" in place of "denied", because `etcdctl` takes a denied read for good
-            // health.
+            // A standby cluster, which is a read-only copy of another cluster, serves no keys here. It answers
+            // "standby" in place of "denied", because `etcdctl` takes a denied read for good health.
             Err(_) if self.member.front.is_standby() && matches!(C::LABEL, EtcdCall::Range) => Err(Error::Standby),
             Err(refusal) => Err(refusal),
             _ if requires_leader && self.member.is_cut_off() => Err(Error::NoLeader),
@@ -431,8 +431,8 @@ fn watch(service: Arc<Service>, caller: Caller, request: Request) -> BoxFuture<'
     let requests = streamed(&service, wire, request).map(decode).filter_map(ready);
     let stream =
         service.member.front.watch(requests.boxed(), requires_leader).with_authorizer(Box::new(access.clone()));
-    // A watch is not ended as soon as the server is cut off. It has a longer timeout of its own, because clients do not
-    // resume a watch after "no leader" (E6).
+    // A watch is not ended as soon as the server is cut off from the cluster. It has a longer timeout of its own,
+    // because clients do not resume a watch after "no leader" (E6).
     let stopped = service.member.dismissal(false);
     let failed = async move {
         tokio::select! {

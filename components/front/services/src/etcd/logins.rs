@@ -24,7 +24,8 @@ const MAX_WAITING: usize = 8192;
 /// The cache is cleared at this size. A policy cannot hold more users with a password, so only deleted users can fill
 /// the cache.
 const MAX_KNOWN: usize = 4096;
-/// With this nice value the thread gets a quarter of a busy core. With less, logins would time out on a busy server.
+/// With this nice value the thread gets a quarter of a busy core. With a smaller part, logins would time out on a busy
+/// server.
 const NICENESS: i32 = 5;
 
 pub(super) type Machine = Option<IpAddr>;

@@ -2,8 +2,8 @@
 //! without a quorum.
 //!
 //! A task probes the cluster twice a second. The server is *cut off* while the probe fails. Streams and waiting calls
-//! end when the server stops, when its cluster is a standby, or when it is cut off and the client requires a leader.
-//! The clients then try another server (E13).
+//! end when the server stops, when its cluster is a standby (a read-only copy of another cluster), or when it is cut
+//! off and the client requires a leader. The clients then try another server (E13).
 
 use std::sync::Arc;
 use std::time::Duration;

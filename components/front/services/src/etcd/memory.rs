@@ -20,8 +20,8 @@ const MAX_WAITING: usize = 4096;
 const MAX_WAIT: Duration = Duration::from_secs(60);
 /// The first call in the queue checks at this interval whether memory is free.
 const PAUSE: Duration = Duration::from_millis(5);
-/// An answer of at most this size that is refused first tries the spare memory. So it does not wait behind large
-/// answers.
+/// If an answer of at most this size is refused memory, its call tries the budget `Pool::spare` before it joins the
+/// queue. So it does not wait behind large answers.
 const SHORT_BYTES: usize = 1 << 20;
 
 /// A budget of memory for answers, with the queue of the calls that wait for it.
@@ -29,9 +29,9 @@ pub(super) struct Pool {
     answers: Arc<Answers>,
     /// A further, smaller budget for answers of at most `SHORT_BYTES`.
     spare: Arc<Answers>,
-    /// Each call in the queue holds one permit.
+    /// Each call in the queue holds one permit of this semaphore.
     places: Semaphore,
-    /// The first call in the queue holds this lock, and the others wait for it in order.
+    /// The first call in the queue holds this mutex, and the others wait for it in order.
     first: Mutex<()>,
 }
 

@@ -16,7 +16,7 @@ use crate::access::Access;
 pub(super) const NO_NAME: Error = auth_error(Code::InvalidArgument, "etcdserver: user name is empty");
 const BAD_TOKEN: Error = auth_error(Code::Unauthenticated, "etcdserver: invalid auth token");
 const LOG_IN: Error = auth_error(Code::Unavailable, "raftyard: the stream has no valid token: log in, and call again");
-/// This server does not know the present policy. The code makes clients try another server.
+/// This server does not know the present RBAC policy. The code UNAVAILABLE makes clients try another server.
 const REMOVED: Error = auth_error(
     Code::Unavailable,
     "raftyard: this server has left its cluster, or has lost its file POLICY: ask another server",
@@ -35,8 +35,8 @@ pub(super) fn of_refusal(refusal: Refusal) -> Error {
     }
 }
 
-/// Converts a missing or invalid token into the error that ends a stream. An open stream cannot get another token, and
-/// clients open it again only after UNAVAILABLE (J7).
+/// Converts the error for a missing or invalid auth token into the error that ends a stream. An open stream cannot get
+/// another token, and clients open a stream again only after UNAVAILABLE (J7).
 pub(super) fn of_stream(error: Error) -> Error {
     if error == NO_NAME || error == BAD_TOKEN { LOG_IN } else { error }
 }

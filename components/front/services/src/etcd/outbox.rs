@@ -174,8 +174,8 @@ impl Outbox {
     }
 
     /// Prepares a message for HTTP/1, and returns the size of its pieces with it. Some clients of the JSON gateway
-    /// parse each HTTP chunk as one message. So a message is cut only if clients that do not read hold all the memory
-    /// for chunks.
+    /// parse each HTTP chunk as one message. So a message normally stays one piece. It is cut only if the budget
+    /// `chunks` is used up by clients that do not read.
     async fn as_chunk(&self, message: Bytes) -> (usize, Bytes) {
         let permit = Arc::clone(&self.chunks).acquire_many_owned(self.permits(message.len()));
         if message.len() > STRIDE_BYTES

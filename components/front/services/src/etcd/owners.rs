@@ -47,7 +47,8 @@ impl Owners {
         Self { front, leases, allowed: Mutex::new((Instant::now(), BTreeSet::new())) }
     }
 
-    /// Counts a new lease for its user. Fails if the user has used up its share of `etcd.max-leases`.
+    /// Counts a new lease for its user. Fails if the user already has as much of the limit `etcd.max-leases` as one
+    /// user may hold.
     fn admit(&self, access: &Access) -> Result<(), Error> {
         if access.rights().limited_user().is_none() {
             return Ok(());

@@ -12,7 +12,8 @@ const MAX_RENEWALS: usize = 8192;
 
 pub(super) struct Renewals {
     all: Semaphore,
-    /// Each user may hold half of the places, so that its backlog does not block the keep-alives of other users (J19).
+    /// Each user may hold half of the `MAX_RENEWALS` places, so that its backlog does not block the keep-alives of
+    /// other users (J19).
     users: Mutex<BTreeMap<Arc<str>, Weak<Semaphore>>>,
 }
 

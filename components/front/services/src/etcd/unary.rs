@@ -111,8 +111,9 @@ macro_rules! calls {
 }
 
 // A row reads `Request -> Answer, metric label, expression that serves it`. Then may follow `at` with its first key,
-// `needs` with its check, `list if` with the condition for `is_list`, and `compares`. A call without `needs` is
-// authorized by its path, and by `owners` or `auth` if these serve it.
+// `needs` with its check, `list if` with the condition for `is_list`, and `compares` with the compares of a Txn. A call
+// without `needs` is authorized by its path. If `owners` (the owners of leases) or `auth` serves the call, these check
+// it too.
 calls! { |request, check, access, budget, member, front, owners, auth|
     RangeRequest -> pb::RangeResponse, Range, front.range(request, budget), at Some(&request.key),
         needs check.read(&request.key, &request.range_end), list if !request.range_end.is_empty();

@@ -1,6 +1,7 @@
 //! The error type of the HTTP handlers, and its conversions from the errors of a store and of the coordinator.
 //!
-//! The main port sends an error as a JSON string, as PD does. The status port sends an object: see [`as_object`].
+//! The main port, which serves PD's HTTP API, sends an error as a JSON string, as PD does. The status port sends an
+//! object: see [`as_object`].
 
 use std::fmt::Display;
 

@@ -53,7 +53,8 @@ const MAX_DELAY: Duration = Duration::from_secs(60);
 const MAX_BEGUN_AT_ONCE: usize = 1024;
 
 /// A request's id, its answer, and the reservation of a large answer. The outer `None` ends a request without any
-/// answer, as a prewrite or a commit with an unknown outcome requires (T13).
+/// answer. That is for a prewrite or a commit with an unknown outcome: an older client-go takes each region error for
+/// "not applied", and might roll back a committed transaction (T13).
 type Answer = Option<(u64, Option<Reply>, Option<Arc<Reservation>>)>;
 
 /// Answers that the store's threads have given, until the stream takes them.
@@ -244,7 +245,8 @@ impl<S> BatchStream<S> {
             let Some((id, reply, reservation)) = answer else { continue };
             self.reservations.add(reservation);
             if let Some(Reply::GetHealthFeedback(answer)) = &reply {
-                // client-go asks for the store's health, but reads it only from the message around the answer.
+                // client-go asks for the store's health, but reads it only from the `BatchCommandsResponse` around the
+                // answer.
                 message.health_feedback = answer.health_feedback;
             }
             let response = Response { cmd: reply };
@@ -345,8 +347,8 @@ where
             return Poll::Ready(None);
         }
         if this.in_flight < in_flight {
-            // Some requests have ended without an answer (T13). They counted as unsent answers, and may have kept
-            // `begin_requests` from reading. So poll again.
+            // Some requests with an unknown outcome have ended without an answer (T13). They counted as unsent answers,
+            // and may have kept `begin_requests` from reading. So poll again.
             cx.waker().wake_by_ref();
         }
         Poll::Pending
