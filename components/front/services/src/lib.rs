@@ -6,8 +6,8 @@
 //! message that TiKV's clients expect.
 //!
 //! The crate `server` puts these parts together, and is not optimised in the profile `dev`. A generic or `async`
-//! function is compiled in its caller's crate. So `server` reaches the path of a request only by plain functions, which
-//! are compiled here with optimisation.
+//! function is compiled in its caller's crate. So `server` reaches the path of a request only by functions that are
+//! neither generic nor `async`, which are compiled here with optimisation.
 //!
 //! Invariants:
 //! - Invalid data from the network cause an error, never a crash.
@@ -33,7 +33,7 @@
 //! | [`pd`] | the coordinator's gRPC services |
 //! | [`http`] | the guard and the errors of all HTTP paths |
 //! | [`etcd`] | the etcd port: gRPC and the JSON gateway |
-//! | [`usage`] | what takes a store's space |
+//! | [`usage`] | what takes a store's disk space |
 
 pub mod access;
 pub mod activity;

@@ -117,8 +117,8 @@ impl Notices for NoticesService {
     }
 }
 
-/// Checks by the present policy that the caller may read the range of a watch at the main port. A watch calls this at
-/// its start and before each message (J7).
+/// Checks by the newest known rights that the caller may read the range of a watch. A watch calls this at its start and
+/// before each message, so that it ends when the right is revoked (J7).
 pub(crate) fn authorize_watch(access: &mut Access, range: &KeyRange) -> Result<(), Status> {
     access.refresh();
     access.authorize(Need::Read(range.into())).map_err(denied)

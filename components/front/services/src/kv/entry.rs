@@ -44,7 +44,8 @@ impl EntryKey {
         row.map(if reverse { Self::End } else { Self::Start })
     }
 
-    /// Checks the key against the region that has served the read.
+    /// Checks the key against the region that has served the read. A reverse scan must not begin after the region's
+    /// end.
     ///
     /// # Errors
     /// `KeyNotInRegion` when the read begins before the region.

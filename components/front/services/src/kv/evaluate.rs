@@ -47,7 +47,8 @@ pub(super) struct Evaluator {
     pub(super) fairness: Arc<Fairness>,
     pub(super) answers: Arc<Answers>,
     pub(super) kind: KindCheck,
-    /// The authorizer. It is used here for the quotas, which also hold at a port without TLS and authorization.
+    /// Has the users' rights and the quotas of disk space. Only the quotas are read from it here, because they also
+    /// hold at a port without TLS and authorization.
     pub(super) authorizer: Authorizer,
     pub(super) activity: Arc<Activity>,
     /// The store's transactions. They are `None` in a store that was raw at its start.
@@ -112,7 +113,8 @@ impl Evaluator {
             }
             return Ok(());
         }
-        // Check a user's rights before the kind. The check of the kind may decide the kind, or answer in place of the
+        // The cluster is not known to be raw, so the request must pass the check of the kind. Check a user's rights
+        // first, and drop the result of `prepare`. The check of the kind may decide the kind, or answer in place of the
         // region, and a caller without the right must cause neither.
         if !access.rights().is_root()
             && let Err(error) = self.prepare(request.clone(), request.write_bytes(), access)
@@ -136,8 +138,8 @@ impl Evaluator {
         Ok(())
     }
 
-    /// Checks that a raw request fits the cluster's kind. The request holds a ticket while it waits for the
-    /// coordinator's answer.
+    /// Checks that a raw request fits the cluster's kind. `responder` gets true if the request shall run, and false if
+    /// it succeeds without a write. The request holds a ticket while it waits for the coordinator's answer.
     fn check_kind(&self, purpose: Purpose, bytes: usize, responder: Responder<Result<bool, RequestError>>) {
         let ticket = match self.admission.admit(bytes) {
             Ok(ticket) => ticket,
@@ -259,8 +261,8 @@ impl Evaluator {
         let header = request_header(request.context(), self.store_id)?;
         let ticket = self.admit_for(header.region_id, write_bytes)?;
         let mut plan = request.plan(&Target { header: &header, store: &self.store })?;
-        // Take the start key before the authorization cuts the scan to a confined user's prefix (J11). The client has
-        // chosen the region by its own start key.
+        // Take the start key before the authorization, which may cut the scan to the one prefix that this user is
+        // confined to (J11). The client has chosen the region by the start key that it has sent.
         let entry = if let Request::Read(query) = &plan.request { EntryKey::of(query) } else { None };
         if !is_root {
             needs::authorize(access, &mut plan.request).map_err(refused)?;
@@ -295,7 +297,8 @@ impl Evaluator {
 }
 
 /// Converts a refusal of the authorizer into an error that clients do not retry (J12). A store that does not know the
-/// policy, such as a removed one, answers "region not found", so that the client tries another store (J18).
+/// policy (the users and their rights), such as a removed store, answers "region not found", so that the client tries
+/// another store (J18).
 pub(super) fn refused(refusal: rights::Refusal) -> RequestError {
     match refusal {
         rights::Refusal::UnknownPolicy => RequestError::RegionNotFound { region: RegionId::default() },
@@ -345,8 +348,9 @@ impl InFlight {
         R::refused(Refusal::from(error))
     }
 
-    /// Reports the request to the slow log and the load samples. Call it inside the store's callback, because only
-    /// there can the measured phases be taken. The time outside of these phases is attributed to `rest`.
+    /// Reports the request to the slow log and the load samples. Call it inside the store's callback, because the
+    /// store's measurements of the request's phases are available only there. The time outside of these phases is
+    /// attributed to the phase `rest`.
     pub(super) fn report(&mut self, report: &Report<'_>, region: RegionId, rest: Phase, error: Option<&RequestError>) {
         let Some(total) = self.stop_clock() else { return };
         self.evaluator.activity.report(report, total, || Slow {

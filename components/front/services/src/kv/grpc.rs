@@ -47,8 +47,9 @@ where
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         if let Some(host) = request.headers().get(client::forwarding::HOST) {
             let host = String::from_utf8_lossy(host.as_bytes()).into_owned();
-            // Do not forward for a read-only certificate. A store of release 0.3 ignores the header with the original
-            // caller, and would give the request the rights of this store.
+            // Do not forward for a client with a read-only certificate. The target may be a store of release 0.3, which
+            // ignores the header that names the original caller. It would run the request with the rights of this
+            // store.
             let caller = net::Caller::at(rights::Port::Main, request.extensions());
             let is_read_only = caller.identity.certificate().is_some_and(|shown| shown.is_read_only);
             let forwarder = if is_read_only { None } else { self.forwarder.clone() };

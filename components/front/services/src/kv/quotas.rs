@@ -1,6 +1,6 @@
-//! Enforces quotas of disk space at the main port (J21). The coordinator marks a prefix as *full* when it has used up
-//! its quota, and the mark has a timestamp. Puts below a full prefix are refused, unless their transaction began before
-//! the mark.
+//! Enforces quotas of disk space at the main port, which serves TiKV's protocol (J21). The coordinator marks a prefix
+//! as *full* when it has used up its quota, and the mark has a timestamp. Puts of keys with a full prefix are refused,
+//! unless their transaction began before the mark.
 
 use mvcc::{Answer, Request};
 use proto::kvrpcpb::{Mutation, Op};
@@ -29,7 +29,8 @@ pub(super) fn check_raw(rules: &Rules, command: &Command) -> Result<(), RequestE
 /// Returns the outcome for a client's transactional request that a full prefix stops, or `None` if the request may run.
 pub(super) fn refusal(rules: &Rules, request: &Request) -> Option<Result<Answer, RequestError>> {
     let check = |key: &[u8], start_ts| {
-        // A keep-alive or a revoke rewrites the TTL record `r/…` of its lease. These must work in a full prefix too.
+        // Key leases are like etcd's leases, and each one has a TTL record `r/…`. A keep-alive or a revoke rewrites
+        // that record, and must work in a full prefix too. Otherwise leases would expire early, or could not be ended.
         let is_countdown = || rules.policy().split_record(key).is_some_and(|(_, rest)| rest.starts_with(b"r/"));
         match rules.full_prefixes().check_begun(key, start_ts) {
             Err(reason) if !is_countdown() => Some(reason),
@@ -40,12 +41,12 @@ pub(super) fn refusal(rules: &Rules, request: &Request) -> Option<Result<Answer,
         mutations.iter().filter(|it| matches!(it.op(), Op::Put | Op::Insert)).find_map(|put| check(&put.key, start_ts))
     };
     match request {
-        // Only the replicator of a standby cluster sets an epoch. The primary cluster has already checked its writes
-        // (M14).
+        // A prewrite with an epoch is not checked. It comes from the replicator, which copies a primary cluster's
+        // writes into this standby cluster, and the primary cluster has already checked those writes (M14).
         Request::Prewrite(prewrite) if prewrite.epoch == 0 => {
             // An earlier copy of a retried prewrite may have passed before the mark reached its store, and may have
-            // committed the transaction. So a retry counts as older by that time, and is not refused after such a
-            // commit.
+            // committed the transaction. The retry must not be refused after such a commit. So the check takes its
+            // `start_ts` as two seconds (`SPREAD`) older.
             let is_repeat = prewrite.context.as_ref().is_some_and(|context| context.is_retry_request);
             let start_ts = prewrite.start_version.saturating_sub(if is_repeat { SPREAD.get() } else { 0 });
             check_puts(&prewrite.mutations, start_ts).map(|reason| Err(RequestError::Invalid { reason }))
@@ -55,8 +56,8 @@ pub(super) fn refusal(rules: &Rules, request: &Request) -> Option<Result<Answer,
             let is_procedure = command.mutations.is_empty() && !command.is_renewal;
             let may_put = check_puts(&command.mutations, u64::MAX).is_some()
                 || is_procedure && keys.any(|key| check(key, u64::MAX).is_some());
-            // A stored procedure does not name its puts. The empty response makes the client run it as a transaction,
-            // whose prewrite names them (J13).
+            // A `Command` calls a stored procedure, which runs at the region's leader and need not name its puts
+            // beforehand. The empty response makes the client run it as a transaction, whose prewrite names them (J13).
             may_put.then(|| Ok(Answer::Command(CommandResponse::default())))
         }
         _ => None,

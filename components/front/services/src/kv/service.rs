@@ -50,7 +50,8 @@ pub struct TikvService {
 }
 
 impl TikvService {
-    /// Creates the service of a store. `splits` splits its regions. `transactions` may be `None` only for a raw store.
+    /// Creates the service of a store. `splits` splits its regions. `transactions` may be `None` only for a store of a
+    /// raw (non-transactional) cluster.
     pub fn new(
         store: StoreHandle,
         splits: Splits,

@@ -80,7 +80,8 @@ impl Bridge {
         &self.0.commands
     }
 
-    /// Returns the members of the coordinator, with this process as their leader.
+    /// Returns the members of the coordinator, and names this process as their leader. The caller must check that this
+    /// process leads.
     pub fn members(&self) -> Result<Members, CoordinatorError> {
         self.note_search();
         match &self.0.home {
@@ -163,9 +164,9 @@ impl Bridge {
         self.delay_refusal(told.await.unwrap_or(Err(CoordinatorError::NotLeader))).await
     }
 
-    /// Delays "not leader" of a single coordinator until its clients are willing to look for another leader. This
-    /// matters when it has just been *sealed*: it has handed its state over to the stores. A store forwards the request
-    /// instead.
+    /// Delays "not leader" of a single coordinator until its clients are willing to look for another leader (see
+    /// `SEARCH_PAUSE`). This matters when the coordinator has just handed its state over to the stores, and will never
+    /// lead again. A hosted coordinator needs no delay, because its store forwards requests to the leader.
     async fn delay_refusal<T>(&self, outcome: Result<T, CoordinatorError>) -> Result<T, CoordinatorError> {
         if matches!(outcome, Err(CoordinatorError::NotLeader)) && self.relay().is_none() {
             self.let_clients_search().await;
@@ -202,7 +203,7 @@ impl Bridge {
         self.query(|view| Ok(view.cluster_id())).await
     }
 
-    /// Returns the cluster's kind: raw, transactional or still open.
+    /// Returns the cluster's kind: raw, transactional, or *open* in a new cluster that has not become either yet.
     pub async fn kind(&self) -> Result<ClusterKind, CoordinatorError> {
         self.query(|view| Ok(view.kind())).await
     }

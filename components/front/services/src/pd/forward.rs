@@ -2,6 +2,8 @@
 //! coordinator (PD) is *hosted* inside the stores, and clients may ask any of them (C9).
 //!
 //! A call is forwarded as bytes, so no service needs code of its own for that. A client's stream can outlive several
+//!
+//! The other form is a *single* coordinator, which is a process of its own, and forwards nothing.
 //! leaders, so each of its messages is forwarded separately.
 
 use std::error::Error;
@@ -58,7 +60,8 @@ pub async fn request(State(bridge): State<Bridge>, request: Request, next: Next)
     };
     match head.uri.path() {
         "/pdpb.PD/Tso" | "/pdpb.PD/QueryRegion" | "/pdpb.PD/ReportBuckets" => {}
-        // This stream is never forwarded, because a store must know which leader gives it commands (C12).
+        // This stream is never forwarded. It brings a store the coordinator's commands, and the store must know which
+        // leader sends them, so that it can drop those of a deposed leader (C12).
         "/pdpb.PD/RegionHeartbeat" => relay.wait_for_own(&|| Box::pin(bridge.serves())).await,
         _ if sender.is_none() => return call(&bridge, relay, cluster, &head, body, next).await,
         _ if !bridge.serves().await => return decline(&head),

@@ -2,8 +2,8 @@
 //!
 //! - `GetLayout` and `ConfirmBootstrap` give a new store its first regions, the *layout* (D14).
 //! - `DecideKind` decides whether the cluster is raw or transactional (T21).
-//! - `AdvanceHistory` moves the GC safe point of the etcd port's keys (E15).
-//! - `ChangeRole` makes the cluster a standby or a primary (M8).
+//! - `AdvanceHistory` moves a separate GC safe point, which holds only for the keys written by etcd's API (E15).
+//! - `ChangeRole` makes the cluster a primary, or a standby that only takes copies of a primary cluster's writes (M8).
 
 use metadata::{Change, LayoutAnswer};
 use observe::metrics::coordinator::CoordinatorRequest;
@@ -91,8 +91,9 @@ impl LayoutService {
 #[tonic::async_trait]
 impl Coordinator for LayoutService {
     async fn get_layout(&self, request: Request<GetLayoutRequest>) -> Result<Response<GetLayoutResponse>, Status> {
-        // This call binds a new store's id to its disk (D14), so it needs root. A client sends it without a cluster id,
-        // only to learn whether the call exists.
+        // This call binds a new store's id to its disk (D14), so it needs root. A call without a cluster id needs no
+        // right, because it always fails the check of the cluster. Clients send it only to learn whether the call
+        // exists.
         if request.get_ref().cluster_id != 0 {
             Access::of(request.extensions()).authorize(Need::Root).map_err(denied)?;
         }

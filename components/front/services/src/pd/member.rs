@@ -92,8 +92,9 @@ impl Members {
         Self { leader, followers: Vec::new(), seeds: Vec::new() }
     }
 
-    /// Returns the members of a coordinator that runs inside the stores. They are the voters of the system region, with
-    /// this store as their leader.
+    /// Returns the members of a coordinator that runs inside the stores. They are the voters of the *system region*,
+    /// which holds the coordinator's records. This store is named as their leader, so the caller must check that it
+    /// leads.
     pub(crate) fn of_store(Relay { hosted, security, seeds, .. }: &Relay) -> Option<Self> {
         let url = |address: &str| format!("{}://{address}", if security.is_encrypted() { "https" } else { "http" });
         let member = |store: StoreId| {

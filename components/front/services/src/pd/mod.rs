@@ -4,8 +4,8 @@
 //! timestamp, and then for the region of its key. This module answers such calls exactly as those clients expect.
 //!
 //! The coordinator runs in one of two ways. A *single* coordinator is a process with its own port. A *hosted*
-//! coordinator runs inside the stores, beside the leader of the system region. Then every store has these services on
-//! its main port, and forwards requests to that leader.
+//! coordinator runs inside the stores, beside the leader of the *system region*, which holds its records. Then every
+//! store has these services on its main port, and forwards requests to that leader.
 //!
 //! TiKV's clients and our stores call `pdpb.PD`. Our stores also call `raftyard.coordinator.Coordinator`, for example
 //! at their first start. Clients cannot start without some small further services: keyspaces, the coordinator's

@@ -182,8 +182,9 @@ pub async fn submit_with_retry(
 }
 
 async fn submit(bridge: &Bridge, region: RegionId, admin_request: AdminRequest) -> Result<(), CoordinatorError> {
-    // A split key that is not encoded makes an undecided cluster raw. Decide that first, because the coordinator
-    // accepts such a border only in a raw cluster (T21).
+    // A new cluster is neither raw nor transactional yet. Only a raw cluster may have a region border that is not in
+    // the memcomparable encoding. So a split at such a key first asks to make the cluster raw, which changes nothing if
+    // its kind is already decided (T21).
     if let AdminRequest::Split { policy: SplitPolicy::Keys(keys) } = &admin_request
         && keys.iter().any(|key| is_plain(key))
     {

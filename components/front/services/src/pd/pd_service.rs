@@ -59,8 +59,8 @@ macro_rules! pd {
             }
 
             async fn get_members(&self, request: Request<GetMembersRequest>) -> Result<Response<GetMembersResponse>, Status> {
-                // The coordinator has moved from this process into the stores. Idle clients know only this address, so
-                // tell them the new members.
+                // There is a successor once the coordinator has moved from this process into the stores. Idle clients
+                // know only this address, so tell them the new members.
                 if let Some(successor) = (self.successor)() {
                     let members = successor.get_members().await;
                     self.bridge.note_search();

@@ -20,8 +20,8 @@ use super::forward::Conversation;
 use super::refusal::Refusal;
 use super::stores::check_bootstrapped;
 
-/// A look-up of many keys waits for the routes of only this many, because the coordinator checks the awaited keys again
-/// and again.
+/// A look-up first waits a short time until the coordinator knows the routes of its keys. It waits for at most this
+/// many keys, because the coordinator checks all awaited keys again and again.
 const MAX_AWAITED_KEYS: usize = 16;
 
 async fn find(

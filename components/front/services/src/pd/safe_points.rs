@@ -100,8 +100,8 @@ pub(super) async fn advance_gc(
 ) -> Result<AdvanceGcSafePointResponse, Refusal> {
     let target = Timestamp(request.target);
     let before = bridge.safe_points().await?;
-    // In a cluster that is not raw, the stores advance the safe points too. So a target below the GC safe point is no
-    // error there (T19).
+    // In a cluster that is not raw, the stores run GC themselves, and may have advanced the safe point beyond the
+    // caller's target. So a target below the GC safe point is an error only in a raw cluster (T19).
     if target > before.txn || (target < before.gc && bridge.kind().await? == ClusterKind::Raw) {
         return Err(Refusal::invalid(format!(
             "safe point {target} of collection must be {} to {}: advance the transactions' safe point first",

@@ -23,7 +23,7 @@ use crate::access::Access;
 use crate::activity::{Report, Source};
 
 /// A caller other than root gets up to `FREE_BATCH` timestamps without a delay. For a larger batch it waits `PAUSE` for
-/// each timestamp. A sleep lasts at least a millisecond, so the usual batches of a busy client must have none.
+/// each timestamp. A sleep lasts at least a millisecond, so the usual batches of a busy client must not sleep at all.
 const FREE_BATCH: u32 = 256;
 const PAUSE: Duration = Duration::from_nanos(100);
 
@@ -70,8 +70,9 @@ impl Exchange for TimestampExchange {
         if let Some(watched) = &self.watched {
             watched.check_timestamps(&request, self.conversation.bridge.logger())?;
         }
-        // A server that forwards the request delays it, because a leader of release 0.3 does not learn who the caller
-        // is. The leader delays it again, because only the leader sees a user's streams from all servers.
+        // A large batch is delayed both at a server that forwards it and at the coordinator's leader. The first delay
+        // is needed because a leader of release 0.3 does not learn who the caller is. The second is needed because only
+        // the leader sees a user's streams from all servers.
         self.access.refresh();
         pace(&self.access, request.count).await;
         let conversation = &self.conversation;

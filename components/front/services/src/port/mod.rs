@@ -131,8 +131,8 @@ pub fn serve(
             };
             let task = tokio::spawn(converse(connection, caller, settings.clone(), router.clone(), stop.subscribe()));
             if let Some(place) = place {
-                // Wait for the end of the admission in another task, so that the connection's task does not poll it for
-                // each request.
+                // `place` completes when the admission wants the connection closed. Wait for that in another task, so
+                // that the connection's task does not poll it for each request.
                 tokio::spawn(async move {
                     if let Either::Right(((), task)) = select(task, place).await {
                         task.abort();

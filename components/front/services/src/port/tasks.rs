@@ -1,8 +1,8 @@
 //! Runs the calls of one connection in the task of that connection (E20).
 //!
 //! A Tokio task for each call costs a short call more than its work: another thread wakes up, and both threads compete
-//! for the lock of the connection. Here one thread reads a batch of requests, serves them, and writes all answers at
-//! once.
+//! for the mutex of the HTTP/2 connection. Here one thread reads a batch of requests, serves them, and writes all
+//! answers at once.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -90,7 +90,7 @@ fn until_it_leaves(call: Call) -> impl Future<Output = ()> {
 }
 
 /// Drives `poll` to its end, and polls again at once if it was woken while it ran. Each answer wakes its connection in
-/// that way. Tokio would put the task back into a queue, and wake another thread for it.
+/// that way. Without this function, Tokio would put the task back into a queue, and wake another thread for it.
 async fn without_own_wakes(mut poll: impl FnMut(&mut Context<'_>) -> Poll<()>) {
     let wakes = Arc::new(Wakes::default());
     let waker = Waker::from(Arc::clone(&wakes));

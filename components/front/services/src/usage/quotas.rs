@@ -1,6 +1,6 @@
-//! A store's part in quotas of disk space (J21). The store measures the part of each prefix whose regions it leads, and
-//! the coordinator's leader adds the parts up. The store also compacts prefixes that are *full*, which means that they
-//! have used up their quota.
+//! A store's part in quotas of disk space (J21). For each key prefix with a quota, the store measures the keys in the
+//! regions that it leads, and the coordinator's leader adds these sizes up. The store also compacts prefixes that are
+//! *full*, which means that they have used up their quota.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -27,7 +27,7 @@ pub enum WalkError {
     /// The engine has failed.
     #[error(transparent)]
     Engine(#[from] engine::EngineError),
-    /// A version is damaged.
+    /// An MVCC record cannot be decoded.
     #[error(transparent)]
     Record(#[from] types::codec::DecodeError),
     /// The process stops.

@@ -21,8 +21,8 @@ pub(crate) const RESERVE_STEP: u64 = 1000;
 /// peer cannot wait for a write.
 pub(crate) const RESERVE_LOW: u64 = 200;
 
-/// The number of ids in a block. It is small enough that ids stay short after the loss of a coordinator. It is large
-/// enough that the stores send a heartbeat before a block is used up.
+/// The number of ids in a block. It is small enough that ids keep few digits, although the loss of a coordinator skips
+/// up to two blocks. It is large enough that the stores send a heartbeat before a block is used up.
 pub const BLOCK: u64 = 1_000_000;
 
 /// Returns the first id of the block that lies `blocks` blocks after the block of `bound`.

@@ -5,9 +5,10 @@
 //! begins at the durable bound, which is above every earlier timestamp. The wall clock can only move the physical part
 //! forward. The logical part counts within a millisecond, and overflows into the physical part.
 //!
-//! Locks expire by the physical part. So while the wall clock is behind, the physical part goes on at half the speed of
-//! the monotonic clock, and the wall clock catches up in the end (T17). When that would take too long, it goes on at
-//! full speed. A raw cluster has no locks, and waits for the wall clock.
+//! The TTLs of Percolator locks are measured by the physical part, so it must not stand still. While the wall clock is
+//! behind, the physical part goes on at half the speed of the monotonic clock, and the wall clock catches up in the end
+//! (T17). When that would take too long, the physical part goes on at full speed. A raw (non-transactional) cluster has
+//! no such locks, and waits for the wall clock.
 
 use std::time::Duration;
 
@@ -148,8 +149,8 @@ impl TimestampOracle {
     }
 
     /// Returns how far ahead of the timestamps the bound is set. The next leader skips the unused rest of this window.
-    /// So while the timestamps lead the clock, the window is no larger than the time that this leader has used.
-    /// Otherwise each change of the leader would add to the lead.
+    /// So while the timestamps are ahead of the clock, the window is no larger than the distance that they have
+    /// advanced under this leader. Otherwise each change of the leader would put them further ahead.
     fn window_ms(&self, at: Moment) -> u64 {
         let used_ms = self.physical_ms(at) - self.resumed_ms;
         let by_clock_ms = BOUND_AHEAD_MS.saturating_sub(self.lead(at).as_millis() as u64);

@@ -20,7 +20,8 @@ pub const MAX_SPLIT_KEY_BYTES: usize = 1 << 20;
 pub enum Admission {
     /// Servers, with ids that the coordinator has allocated.
     Servers,
-    /// Embedded members. They choose their ids, and need neither an address nor a version.
+    /// Stores that are embedded as a library in an application. They choose their ids, and need neither an address nor
+    /// a version.
     Members,
     /// No new store: the cluster is one server with `--single`.
     Closed,
@@ -31,8 +32,8 @@ pub enum Admission {
 pub struct CoordinatorConfig {
     /// The id of a new cluster, which the caller draws at random. An existing cluster keeps its own id.
     pub cluster_id: ClusterId,
-    /// The kind (raw or transactional) for a cluster that is new, or whose kind is still open. Any other cluster keeps
-    /// its own kind (T21).
+    /// The kind (raw or transactional) for a cluster that is new or *open*. An open cluster has no kind yet, and a
+    /// client's request may decide it. Any other cluster keeps its own kind (T21).
     pub kind: ClusterKind,
     /// The level of a new cluster: its cluster version, which gates features (C17).
     pub level: u32,

@@ -72,7 +72,8 @@ pub enum CoordinatorError {
         /// The store.
         store: StoreId,
     },
-    /// An unsafe recovery has gone on without the store, and has banned it for good (U11).
+    /// An unsafe recovery, which follows the loss of a quorum, has gone on without the store, and has banned it for
+    /// good (U11).
     #[error(
         "store {store} {}: keep its data if they may hold lost writes, and start an empty store",
         types::error::WAS_BANNED
@@ -149,7 +150,8 @@ pub enum CoordinatorError {
         /// The instance id in this request.
         instance: InstanceId,
     },
-    /// The store asks for its first regions although it has bootstrapped before, so its disk was emptied (D14).
+    /// The store asks for its first regions although it has bootstrapped before. This means that its disk was emptied
+    /// (D14).
     #[error("store {store} has bootstrapped before: a disk that was emptied must join under a new store id")]
     StoreBootstrapped {
         /// The store.

@@ -1,7 +1,8 @@
 //! The borders (start and end keys) that regions may have in each kind of cluster (T21).
 //!
-//! A cluster is raw, transactional, or *open* (not decided yet). An *encoded* key has TiKV's memcomparable form, in
-//! which transactions store their keys. Any other key is *plain*.
+//! The *kind* of a cluster is raw, transactional, or *open*. An open cluster is a new one that will become raw or
+//! transactional at a client's request. An *encoded* key has TiKV's memcomparable form, in which transactions store
+//! their keys. Any other key is *plain*.
 //!
 //! A transactional client decodes each border that the coordinator tells it. With a border that does not decode, the
 //! client never reaches a store, and some clients then report a commit that has written nothing. For a raw client an
@@ -25,8 +26,9 @@ pub fn border(kind: ClusterKind, key: Bytes) -> Bytes {
     if kind == ClusterKind::TXN && is_plain(&key) { mvcc::key::encode(&key) } else { key }
 }
 
-/// Refuses plain borders in a cluster that is open or transactional. Clusters of a custom layer are not checked,
-/// because the coordinator does not know their key format.
+/// Refuses plain borders in a cluster that is open or transactional. An application that embeds the stores can define a
+/// further kind, with its own commands. Such clusters are not checked, because the coordinator does not know their key
+/// format.
 pub(crate) fn check_borders<'a>(
     kind: ClusterKind,
     borders: impl IntoIterator<Item = &'a Bytes>,

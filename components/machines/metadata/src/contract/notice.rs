@@ -9,7 +9,8 @@ use types::{ClusterKind, StoreId};
 use crate::contract::pause::Pause;
 use crate::contract::repair::RebuildRecord;
 
-/// An event for the log. A new leader also logs the pauses, evictions and placement rules that it has loaded.
+/// An event for the text log of the process. A new leader of the coordinator also logs the pauses, evictions and
+/// placement rules that it has loaded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
     /// A store has become slow, or is recovering from that (B7).
@@ -33,11 +34,12 @@ pub enum Notice {
     Unplaced(u64, Obstacle),
     /// The repair of a damaged store has reached the stage in this record (H5).
     Rebuild(RebuildRecord),
-    /// Each region of a new cluster has had all its voters, so clients get routes now.
+    /// Each region of a new cluster has had all its voters. From now on, the coordinator answers the region look-ups of
+    /// clients.
     Founded,
     /// The timestamps are far ahead of the wall clock, by the given time (T17).
     TimestampsAhead(Duration),
-    /// A cluster whose kind was still open has become raw or transactional (T21).
+    /// A new cluster, which had no kind yet, has become raw or transactional (T21).
     KindDecided(ClusterKind),
     /// The configuration asks for another kind than the cluster has.
     KindKept {

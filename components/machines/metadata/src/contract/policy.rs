@@ -4,8 +4,8 @@ use std::fmt;
 
 use bytes::Bytes;
 
-/// Orders the policies of a cluster. After an unsafe recovery a revision may be given a second time, so the version is
-/// compared first (J6).
+/// Orders the policies of a cluster. An unsafe recovery after the loss of a quorum may lose writes, so a revision may
+/// be given a second time. For that reason `system_version` is compared first (J6).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PolicyStamp {
     /// The epoch version of the system region, which holds the coordinator's records, when the policy was made. Each

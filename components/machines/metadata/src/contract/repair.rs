@@ -54,7 +54,8 @@ pub enum RepairChange {
     Permit(Damage),
     /// The damaged store's server has joined as the named new store, so the damaged store leaves.
     Succeed(StoreId),
-    /// The damaged store is gone, or reports no damage any more. So its order and its permit end.
+    /// The damaged store is gone, or reports no damage any more. So its permit ends, and so does a person's order to
+    /// rebuild it.
     End,
 }
 

@@ -1,4 +1,5 @@
-//! Converts between the gRPC messages of a watch and the types of its reader, which is in `txn::watch`.
+//! Converts between the gRPC messages of a watch and the types of its *reader*. The reader is in `txn::watch`, and
+//! fetches the committed changes from the regions' leaders. A *cursor* is a position from which a watch can resume.
 
 use client::feed::OLDEST_METADATA;
 use proto::feed::{Change, WatchRequest, WatchResponse, watch_request};

@@ -7,8 +7,8 @@
 //! `Hold` sets a named service GC safe point, which keeps the history after a cursor.
 //!
 //! Invariants:
-//! - A reader runs only while gRPC has room to send on its stream. A stream whose client reads nothing loses its
-//!   reader.
+//! - A reader runs only while gRPC has room to send on its stream. If a client reads nothing for a while, the server
+//!   drops the reader, and later opens a new one at the cursor.
 //! - The server keeps no state that a client needs: a cursor works at every server.
 //!
 //! Reading order: this file, `stream`, `messages`.
@@ -85,8 +85,9 @@ impl FeedService {
         Self { spare: Spare::new(evaluator.config.max_answer_bytes), evaluator }
     }
 
-    /// Returns the store's transactions, or the reason why this cluster has none. If the cluster's kind is still open,
-    /// a watch makes it transactional like any transactional request, unless the caller may only read (T21).
+    /// Returns the store's transactions, or the reason why this cluster has none. A new cluster is *open*: its kind
+    /// (raw or transactional) is not decided yet. A watch makes such a cluster transactional, as any transactional
+    /// request does, unless the caller may only read (T21).
     async fn transactions(&self, is_read_only: bool) -> Result<&Transactions, Status> {
         let evaluator = &self.evaluator;
         let checked = match evaluator.store().kind() {

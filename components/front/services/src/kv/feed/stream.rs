@@ -31,15 +31,15 @@ use crate::notices::authorize_watch;
 
 /// Opening a reader takes at most this time. Nothing polls the stream meanwhile, so it must be less than [`UNREAD`].
 const OPENING: Duration = Duration::from_secs(4);
-/// A stream that gRPC has not polled for this time drops its reader, which frees the reader's memory and its
-/// subscriptions.
+/// A stream that gRPC has not polled for this time drops its reader. That frees the reader's memory, and lets the
+/// stores stop recording the commits of its range for it.
 const UNREAD: Duration = Duration::from_secs(5);
 const _: () = assert!(OPENING.as_millis() < UNREAD.as_millis(), "a stream that opens must not count as unread");
-/// Replaces `UNREAD` for a reader that holds a memory permit for a catch-up. Dropping that reader would waste the scan
-/// that has planned the catch-up.
+/// Replaces `UNREAD` for a reader that catches up on old changes, and has got a permit for extra memory from the
+/// server's shared budget. Dropping that reader would waste the scan that has planned the catch-up.
 const UNREAD_WITH_PERMIT: Duration = Duration::from_secs(60);
-/// After its last poll, a stream keeps GC from its history for this many times `gc.life-time`. Its client may still be
-/// working through a full window of responses.
+/// After its last poll, a stream protects the versions after its cursor from GC for this many times `gc.life-time`. Its
+/// client may still be working through a full flow-control window of responses.
 const UNREAD_LIVES: u32 = 6;
 /// A stream ends when its server has not reached a region's leader, or the coordinator, for this time. Another server
 /// may reach them.
@@ -190,9 +190,9 @@ impl Stream for WatchStream {
     }
 }
 
-/// Looks after a stream until it ends: records its lag, keeps its history while the client is slow, and drops a reader
-/// that is not polled. A stream whose client reads is polled each second, because an idle reader repeats its last
-/// resolved ts.
+/// Looks after a stream until it ends: records its lag, protects the versions after its cursor from GC while the client
+/// is slow, and drops a reader that is not polled. A stream whose client reads is polled each second, because an idle
+/// reader repeats its last resolved ts.
 async fn tend(shared: Weak<Mutex<Shared>>, opener: Opener, evaluator: Arc<Evaluator>) {
     let client = opener.transactions.client();
     loop {

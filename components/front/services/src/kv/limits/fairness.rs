@@ -30,8 +30,8 @@ const MAX_SCAN_UNITS: u64 = 32;
 /// A write of a range counts as this many units.
 const RANGE_UNITS: usize = 8;
 /// Time is divided into periods, and a running request counts in the window for one to two of them. After that it
-/// probably waits for a lock or for a leader, and must not block the user's other requests. The period of a lane of
-/// scans grows with their duration, up to `MAX_PERIOD_MS`.
+/// probably waits for a transaction's lock or for a raft leader, and must not block the user's other requests. In a
+/// lane of scans, the period grows with the duration of the scans, up to `MAX_PERIOD_MS`.
 const PERIOD_MS: u64 = 250;
 const MAX_PERIOD_MS: u64 = 5000;
 /// One lane takes at most this many eighths of the server's limits of requests and bytes. That holds for a user who is
@@ -79,7 +79,7 @@ struct Users {
 
 struct Lane {
     load: Mutex<Load>,
-    /// The first waiting request holds this lock, and the others wait for it in order.
+    /// The first waiting request holds this mutex, and the others wait for the mutex in order.
     first: tokio::sync::Mutex<()>,
     freed: Notify,
 }
@@ -131,8 +131,8 @@ impl Fairness {
         Self { admission: Arc::clone(admission), config, users: Arc::default() }
     }
 
-    /// Decides when a request that writes `bytes` may begin. Root has no window, but its requests make it an active
-    /// user, so that the windows of the others apply.
+    /// Decides when a request that writes `bytes` may begin. The user root has no window, but its requests make it an
+    /// active user, so that the windows of the others apply.
     #[inline]
     pub(crate) fn enter(&self, rights: &Rights, cost: Cost, bytes: usize) -> Entry {
         match rights.shared_user() {

@@ -19,8 +19,9 @@ impl KindCheck {
         Self { store, kinds }
     }
 
-    /// Answers true if the store shall serve the request, and false if the request succeeds without a write. A store
-    /// whose kind is open asks the coordinator first, which may decide the kind. Other stores answer within this call.
+    /// Answers true if the store shall serve the request, and false if the request succeeds without a write, as a raw
+    /// range delete does in a transactional cluster. A store that believes the cluster open asks the coordinator first,
+    /// which may decide the kind. Other stores answer within this call.
     ///
     /// The error is `Invalid` for a client of the wrong kind, and `ServerIsBusy` without an answer of the coordinator.
     pub fn check(&self, purpose: Purpose, responder: Responder<Result<bool, RequestError>>) {

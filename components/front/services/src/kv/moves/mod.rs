@@ -4,8 +4,8 @@
 //! `kind` checks that a request fits the cluster's kind, raw or transactional. `split` uses both. For example, a client
 //! asks to split a region at many keys. `Splits` checks the kind, and sends as many split commands as the keys need.
 //!
-//! Nothing here decides whether a request is allowed in the region's present state. The region decides that, under its
-//! epoch. So a request that comes twice or too late does no harm.
+//! Nothing here decides whether a request is allowed in the region's present state. The region decides that, and
+//! refuses a request with an old region epoch. So a request that comes twice or too late does no harm.
 
 mod ask;
 mod kind;

@@ -20,8 +20,8 @@ pub struct Splits {
 
 impl Splits {
     /// Creates the splitter for `store`, which must have a source of new region ids. `requests` records the regions
-    /// whose splits are in progress. `kinds` asks the coordinator for the cluster's kind (raw or transactional), if
-    /// that may still be undecided.
+    /// whose splits are in progress. `kinds` asks the coordinator for the cluster's kind (raw or transactional). It is
+    /// needed in a new cluster, which has no kind until a client's request chooses one.
     pub fn new(store: StoreHandle, requests: SplitRequests, kinds: Option<Kinds>, logger: Logger) -> Self {
         Self { kind: KindCheck::new(store.clone(), kinds), store, requests, logger }
     }

@@ -1,5 +1,6 @@
-//! The table of all raw requests. A row has the request, its response, its label in the metrics, its meaning for the
-//! cluster's kind (`Purpose`), and the macro that puts an error's text into the response.
+//! The table of all raw requests. A row has the request, its response, its label in the metrics, its `Purpose`, and the
+//! macro that puts an error's text into the response. The purpose says whether the request reads, writes or deletes,
+//! which matters in a cluster that is not known to be raw.
 
 use node::agent::Purpose;
 use observe::metrics::server::RequestType;

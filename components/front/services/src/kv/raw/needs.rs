@@ -44,9 +44,9 @@ fn authorize_write(access: &Access, command: &Command) -> Result<(), Refusal> {
     }
 }
 
-/// Cuts a scan with an open bound to the prefix to which the user is *confined*, if it has one. This is for clients
-/// such as client-java, whose scans have no end and would always be refused (J11). A scan outside of the prefix becomes
-/// an empty range at the prefix, so it still needs a right there.
+/// An administrator can *confine* a user to one prefix. This function cuts such a user's scan to that prefix, if the
+/// scan has an open bound. This is for clients such as client-java, whose scans have no end and would always be refused
+/// (J11). A scan outside of the prefix becomes an empty range at the prefix, so it still needs a right there.
 pub(in crate::kv) fn confine(rights: &Rights, range: &mut KeyRange) {
     if let Some(prefix) = rights.confinement()
         && (range.start.is_empty() || range.end.is_empty())

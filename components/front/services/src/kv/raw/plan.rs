@@ -16,8 +16,9 @@ pub(crate) trait RawMessage: Clone + Send + 'static {
     type Response: RawResponse;
     /// The request's label in the metrics.
     const KIND: RequestType;
-    /// Says whether the request reads, writes or deletes. That decides whether a transactional or still undecided
-    /// cluster accepts it (T21).
+    /// Says whether the request reads, writes or deletes. That matters in a cluster that is not raw (T21). A
+    /// transactional cluster refuses most raw requests. A new cluster is neither raw nor transactional yet: a raw write
+    /// makes it raw for good, but a read or a delete does not.
     const PURPOSE: Purpose;
 
     /// Returns the context, which names the region.

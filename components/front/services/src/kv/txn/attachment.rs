@@ -37,7 +37,8 @@ pub struct TxnDependencies {
     pub config: TxnConfig,
     /// How long old versions stay (`gc.life-time`).
     pub life_time: Duration,
-    /// The authorizer. Its policy lists the prefixes (*spaces*) below which clients keep their key leases.
+    /// The authorizer. Its policy lists the *spaces*: the prefixes below which clients keep the records of their key
+    /// leases. A key lease is like a lease of etcd: its keys are deleted when it expires.
     pub authorizer: crate::access::Authorizer,
 }
 
@@ -69,7 +70,8 @@ pub(super) struct Submission {
 }
 
 impl Transactions {
-    /// Attaches the layer to a store that is not raw. Requests that need the TSO wait for [`start`](Self::start).
+    /// Attaches the layer to a store whose cluster is transactional, or may still become so. Requests that need the TSO
+    /// wait for [`start`](Self::start).
     pub fn attach(store: &StoreHandle, dependencies: TxnDependencies) -> Self {
         let (mvcc, queue) = Mvcc::with_bounds(dependencies.metrics, dependencies.lock_bounds);
         mvcc.set_keeps_range_deletes(dependencies.config.range_deletes == RangeDeletes::Versions);
@@ -91,8 +93,8 @@ impl Transactions {
         }))
     }
 
-    /// Starts the store's tasks: the layer's queue, safe points, resolve-locks and GC passes. Call it when the
-    /// cluster's kind is txn. A second call does nothing.
+    /// Starts the store's tasks: the layer's queue, safe points, resolve-locks and GC passes. Call it when the cluster
+    /// is known to be transactional. A second call does nothing.
     pub fn start(&self, config: GcConfig, logger: &Logger) {
         let Parts { store, client, unstarted, tasks, .. } = &*self.0;
         let Some((mvcc, queue)) = unstarted.lock().take() else { return };
@@ -104,11 +106,13 @@ impl Transactions {
         });
     }
 
-    /// Returns whether a range delete leaves versions for watches and log backups (W16). If this is called before
-    /// [`start`](Self::start), it also passes the answer to the layer.
+    /// Returns whether a range delete writes a delete version for each key, which watches and log backups can see
+    /// (W16). Otherwise it removes all versions at once. If this is called before [`start`](Self::start), it also
+    /// passes the answer to the layer.
     ///
     /// # Errors
-    /// When the setting leaves the choice to the cluster, and the coordinator has not answered yet.
+    /// When `txn.range-deletes` is `auto`, and the coordinator has not answered yet. With `auto`, only a cluster that
+    /// has recorded the timestamp of its creation (its *birth*) writes such versions.
     pub async fn keeps_range_deletes(&self) -> Result<bool, txn::Error> {
         let keeps = match self.0.config.range_deletes {
             RangeDeletes::Auto => self.0.client.birth().await? != Timestamp::ZERO,
@@ -138,8 +142,9 @@ impl Transactions {
         &self.0.leases
     }
 
-    /// Answers a client's `Hello`: the GC life time, and the prefix and the number of the leases in its space. The
-    /// first call for a space starts its reaper, which ends expired leases (X15). Returns `None` for an unknown space.
+    /// Answers a client's `Hello`: the GC life time, and the prefix and the number of the key leases in the named space
+    /// (a prefix for the records of leases). The first call for a space starts its *reaper*, the task that ends expired
+    /// leases (X15). Returns `None` for an unknown space.
     pub fn hello(&self, space: &str) -> Option<HelloResponse> {
         let (lease_prefix, leases) = self.0.leases.ask(space)?;
         let life_time_ms = self.0.life_time.as_millis() as u64;
@@ -151,8 +156,8 @@ impl Transactions {
         &self.0.streams
     }
 
-    /// Returns the resolver for the locks that hold back the watches of users. A user may lack the right to resolve
-    /// them (J10).
+    /// Returns the resolver for the transaction locks that keep the resolved ts of users' watches from advancing. The
+    /// store resolves these locks, because a user may lack the right to do so (J10).
     pub(super) fn watched(&self) -> &txn::watch::Locks {
         &self.0.watched
     }
@@ -191,6 +196,8 @@ impl Parts {
     fn serve(&self, submission: Submission) {
         let deadline = submission.deadline();
         let Submission { call, budget, responder } = submission;
+        // The gate also delays an answer that reveals a commit timestamp, until every new timestamp of the TSO is sure
+        // to see that commit.
         let responder = self.gate.hold(&call.request, deadline, responder);
         self.layer.call_within(call, budget, responder);
     }

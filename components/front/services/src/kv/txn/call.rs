@@ -30,7 +30,8 @@ use crate::kv::quotas;
 /// request for ever.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The circumstances of a request: its region, its deadline and its origin.
+/// The circumstances of a request: its region, its deadline and its origin. `header` is an error if the request's
+/// context is invalid.
 #[derive(Clone)]
 pub(super) struct Conditions {
     pub(super) header: Result<RequestHeader, RequestError>,
@@ -101,6 +102,8 @@ impl Evaluator {
         if !access.rights().is_root() {
             return self.call_for_user(access, request, conditions, Box::new(deliver));
         }
+        // Root never waits in the fair queues of the users. This call only marks root as active, so that the limits of
+        // the other users apply.
         self.fairness.enter(access.rights(), Cost::Free, 0);
         match self.over_quota(&request, &conditions) {
             Some(outcome) => deliver(outcome, None),

@@ -1,6 +1,7 @@
-//! The service `raftyard.txn.Layers`, by which other stores and our own clients call the store's MVCC layer. Unlike in
-//! TiKV's protocol, the store's errors reach the caller unchanged. A call that names the layer `raw` is the poll of a
-//! watch of raw keys (W17).
+//! The service `raftyard.txn.Layers`, by which other stores and our own clients call the store's MVCC *layer*, the code
+//! that runs transactional commands at a region's leader. Unlike in TiKV's protocol, the store's errors reach the
+//! caller unchanged. A call with the layer name `raw` does not go to the MVCC layer: it is a *poll*, by which a watch
+//! of raw keys asks the store for changed keys (W17).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -76,8 +77,8 @@ impl Evaluator {
         deliver: impl FnOnce(LayerResponse, Option<Arc<Reservation>>) + Send + 'static,
     ) -> Result<(), WrongCluster> {
         let mut conditions = self.conditions(request.context.as_ref(), left)?;
-        // Refuse a removed store. It may not know of its removal yet, and may have admitted a client by an outdated
-        // policy (J18).
+        // Refuse a call from a store that was removed from the cluster. That store may not know of its removal yet, and
+        // may have admitted a client by an outdated copy of the users' rights (J18).
         if access.issuer().is_some_and(|authorizer| authorizer.is_removed(request.from_store_id.into())) {
             let reason = "the calling server is removed from its cluster: ask another server";
             deliver(wire::response(Err(RequestError::ServerIsBusy { reason })), None);

@@ -1,9 +1,10 @@
-//! Starts and stops the *reapers*, which end the expired key leases of our Rust clients (X15). The records of leases
-//! lie below a prefix, which is called a *space*. Each application may have its own space, and each space has its own
-//! reaper (J14).
+//! Starts and stops the *reapers*, which end the expired key leases of our Rust clients (X15). A key lease is like a
+//! lease of etcd: its keys are deleted when it expires. The records of leases lie below a prefix, which is called a
+//! *space*. Each application may have its own space, and each space has its own reaper (J14).
 //!
-//! A reaper's watch costs a little work all the time, and most spaces have no lease. So a reaper starts only when a
-//! client asks for the number of leases in its space, or when this store has the record of a lease there.
+//! A reaper watches the records of its space, which costs a little work all the time, and most spaces have no lease. So
+//! a reaper starts only when a client asks for the number of leases in its space, or when this store has the record of
+//! a lease there.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -102,8 +103,9 @@ impl ClientLeases {
         if is_setting { Some(self.prefix.clone()) } else { rules.policy().space_prefix(space).map(Bytes::from) }
     }
 
-    /// Returns whether this store may have a TTL record of these leases. It reads the engine directly, and so wakes no
-    /// hibernating region. Locks count too, because a committed record may still be a lock if its client has died.
+    /// Returns whether this store may have a TTL record of these leases; each lease has one. It reads the engine
+    /// directly, and so wakes no hibernating region. Percolator locks count too: if a client has died during its
+    /// commit, a committed record may exist only as a lock.
     async fn may_have_records(&self, leases: &Leases) -> bool {
         let KeyRange { start, end } = leases.records().all_countdowns();
         let store = self.store.clone();
@@ -143,8 +145,9 @@ impl ClientLeases {
     }
 }
 
-/// Returns the prefixes that get a reaper. With authentication on, these are only the spaces of the policy. A reaper
-/// acts as root, and below any other prefix a user could forge records that make it write or delete any key.
+/// Returns the prefixes that get a reaper. With authentication on, these are only the spaces that the policy (the users
+/// and their rights) lists. A reaper acts as root, and below any other prefix a user could forge records that make the
+/// reaper write or delete any key.
 fn reaped(policy: &Policy, setting: &Bytes, former: &[String]) -> BTreeSet<Bytes> {
     let spaces = policy.spaces.iter().filter_map(|name| policy.space_prefix(name));
     let mut prefixes: BTreeSet<Bytes> = spaces.chain(policy.lease_prefix.clone()).map(Bytes::from).collect();

@@ -14,8 +14,9 @@ use types::{Peer, RegionDescriptor, RegionId, StoreId};
 
 use crate::kv::moves::ask;
 
-/// Turns the gRPC connections to other stores into a trait object. Generic code is compiled in the crate that has this
-/// cast, and this crate is optimised in the profile `dev` too.
+/// Turns the gRPC connections to other stores into a trait object. This function exists for speed in the profile `dev`.
+/// The generic code behind the trait object is compiled in the crate that makes the conversion. This crate is optimised
+/// in that profile, and the calling crate is not.
 #[inline(never)]
 pub fn links_of_transactions(links: GrpcLinks) -> Arc<dyn Links<Mvcc>> {
     Arc::new(links)

@@ -104,8 +104,9 @@ pub(super) fn write_bytes(request: &Request) -> usize {
     }
 }
 
-/// Returns the class of a request for the fair queuing of users. A request that ends a transaction or keeps it alive
-/// never waits there, because the requests ahead of it may wait for its locks (J20).
+/// Returns the class of a request for the fair queuing of users, where the requests of a busy user wait. A request that
+/// ends a transaction or keeps it alive never waits there, because the requests ahead of it may wait for that
+/// transaction's locks (J20).
 pub(super) fn cost(request: &Request) -> Cost {
     match request {
         Request::Command(command) if command.is_renewal => Cost::Free,

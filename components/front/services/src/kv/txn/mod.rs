@@ -7,8 +7,8 @@
 //!
 //! TiKV's clients send their requests to `tikvpb.Tikv`. Other stores, our clients and our tools send them to
 //! `raftyard.txn.Layers`. Both ways have the same checks, in this order: the caller's rights (J3), the request's
-//! context, the store's limits, the cluster's kind (T21), and the timestamps (T11, T12). A request that passes at once
-//! goes to the layer on the caller's thread.
+//! context, the store's limits, that the cluster is transactional (T21), and the timestamps (T11, T12). A request that
+//! passes at once goes to the layer on the caller's thread.
 //!
 //! Invariants:
 //! - TiKV's clients never get an answer to a prewrite or a commit with an unknown outcome. After any answer they might

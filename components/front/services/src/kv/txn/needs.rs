@@ -1,5 +1,8 @@
 //! Checks the keys of a transactional request against the caller's rights (J3). Also chooses the error for a refusal,
 //! so that TiKV's clients do not mistake it for a rollback (J12). READ and WRITE are the two rights on keys.
+//!
+//! A *lease* here is a key lease like etcd's, whose keys are deleted when it expires. A *stored procedure* is a small
+//! transaction that runs at a region's leader in one request (`Request::Command`).
 
 use std::mem::take;
 use std::time::Duration;
@@ -60,8 +63,9 @@ pub(super) fn authorize(access: &Access, request: &mut Request, is_from_tikv: bo
         Request::Scan(scan) => {
             let (start, end) = (&mut scan.start_key, &mut scan.end_key);
             let (low, high) = if scan.reverse { (end, start) } else { (start, end) };
-            // Cut only the scans of TiKV's clients to a confined user's prefix. Our client also scans the queues of its
-            // distributed locks, and a cut scan would make such a queue look empty (J11).
+            // A user may be confined to one prefix, and a scan with an open bound is then cut to that prefix. Do that
+            // only for TiKV's clients. Our client offers named mutexes, whose queues of waiters are keys that it scans.
+            // A cut scan would make such a queue look empty (J11).
             if is_from_tikv {
                 let mut range = KeyRange::new(take(low), take(high));
                 confine(access.rights(), &mut range);
@@ -69,7 +73,8 @@ pub(super) fn authorize(access: &Access, request: &mut Request, is_from_tikv: bo
             }
             return look(Keys::Range(low, high));
         }
-        // Only the replicator of a standby cluster sets an epoch, and it must be root (M8).
+        // A request with an epoch comes from the replicator, which copies a primary cluster into this standby cluster.
+        // Only such a request may write in a standby, so it needs root (M8).
         Request::ScanLock(ScanLockRequest { epoch: 1.., .. })
         | Request::Prewrite(PrewriteRequest { epoch: 1.., .. }) => {
             access.authorize(Need::Root)?;
@@ -80,13 +85,13 @@ pub(super) fn authorize(access: &Access, request: &mut Request, is_from_tikv: bo
         Request::Changes(ChangesRequest { start_key, end_key, pushed, .. })
         | Request::Poll(PollRequest { start_key, end_key, pushed, .. }) => {
             read(access, [Keys::Range(start_key, end_key)])?;
-            // A *push* claims that a transaction's `min_commit_ts` was raised. The store believes it for all watches
-            // (W22). So keep it only from a caller that may write the primary key, because no other can have made the
-            // push.
+            // These requests come from a watch. A *push* claims that a transaction's `min_commit_ts` was raised. The
+            // store believes the claim for all watches (W22). So keep a push only if the caller may write the
+            // transaction's primary key, because no other caller can have made it.
             pushed.retain(|push| push.primary.as_ref().is_some_and(|primary| may_write(Keys::One(primary))));
         }
-        // A log backup uses this request to learn the version of a region, so any user may send it. Keys that the user
-        // may not read are removed from the answer.
+        // This request lists the waits for locks. A log backup also sends it to learn the version of a region, so any
+        // user may send it. Keys that the user may not read are removed from the answer.
         Request::Waits(_) => access.authorize(Need::User)?,
         Request::Prewrite(prewrite) => {
             mutate(access, &prewrite.mutations)?;
@@ -116,8 +121,9 @@ pub(super) fn authorize(access: &Access, request: &mut Request, is_from_tikv: bo
         }
         Request::RangeLock(lock) => {
             access.authorize(Need::Writer)?;
-            // A transaction also asks for range locks on ranges that it only reads. These are dropped and not refused,
-            // which is safe because any range lock may be lost (J13).
+            // A range lock only makes conflicts rarer, and may be lost at any time. A transaction also asks for range
+            // locks on ranges that it only reads. So it is safe to drop these ranges, and not to refuse the request
+            // (J13).
             lock.ranges.retain(|range| may_write(keys_of(range)));
         }
         Request::Command(command) => return authorize_command(access, command),
@@ -126,16 +132,17 @@ pub(super) fn authorize(access: &Access, request: &mut Request, is_from_tikv: bo
             read(access, retire.ranges.iter().map(keys_of))?;
         }
         Request::Renewal(renewal) if renewal.reaper == 0 => write(access, [&renewal.key])?,
-        // These requests choose which servers track the expiry of leases, and which one revokes a lease. A user who
-        // took such a slot would keep the servers from that work (X20, X21).
+        // `Seat` chooses which servers track the expiry of leases, and a `Renewal` that names a reaper chooses which
+        // server revokes an expired lease. A user who got such a job would keep the servers from doing it (X20, X21).
         Request::Renewal(_) | Request::Seat(_) => access.authorize(Need::Root)?,
         Request::Gc(_) | Request::Detect(_) | Request::Group(_) | Request::Seal(_) => access.authorize(Need::Root)?,
     }
     Ok(Way::Direct)
 }
 
-/// Authorizes the call of a stored procedure. Only a commit and a plain keep-alive name all keys that they touch, so
-/// only these run directly (J13).
+/// Authorizes the call of a stored procedure. The leader does not check the keys that a procedure finds while it runs.
+/// Only two procedures name all their keys beforehand: the commit of a transaction, and the simple form of a lease's
+/// keep-alive. So only these run directly (J13).
 fn authorize_command(access: &Access, command: &CommandRequest) -> Result<Way, Refusal> {
     if command.is_renewal {
         write(access, &command.keys)?;
@@ -148,7 +155,8 @@ fn authorize_command(access: &Access, command: &CommandRequest) -> Result<Way, R
 }
 
 /// Converts a range of the protocol for the check of rights. Our client sends a single key as the range up to its
-/// successor. That must count as one key, because the records of leases may be written only as single keys (J14).
+/// successor. That must count as one key, because a user may write the records of leases only as single keys. A write
+/// of a range could remove the records of other users (J14).
 fn keys_of(range: &kvrpcpb::KeyRange) -> Keys<'_> {
     let (start, end) = (&range.start_key[..], &range.end_key[..]);
     if end.strip_suffix(&[0]) == Some(start) { Keys::One(start) } else { Keys::Range(start, end) }

@@ -15,8 +15,8 @@ use crate::kv::moves::ask;
 /// delete.
 const UNFINISHED: RequestError = RequestError::ServerIsBusy { reason: "the range delete has not ended yet" };
 
-/// Serves a `DeleteRange` request in a task, until its deadline. If the cluster is set to destroy ranges, the request
-/// goes to the MVCC layer as it is.
+/// Serves a `DeleteRange` request in a task, until its deadline. If `txn.range-deletes` says that range deletes leave
+/// no versions, the request goes unchanged to the MVCC layer, which removes all versions at once.
 pub(super) fn delete_range(store: &StoreHandle, transactions: &Transactions, submission: Submission) {
     let store = store.clone();
     let transactions = transactions.clone();

@@ -1,4 +1,5 @@
-//! The timestamp that a store proposes for stale reads (V13).
+//! Serves `GetStoreSafeTS`: the timestamp that a store proposes for stale reads. Unlike in TiKV, it is just a recent
+//! timestamp of the TSO, because any replica can serve any timestamp that the TSO has reached (V13).
 
 use std::time::Duration;
 

@@ -5,7 +5,8 @@
 //! only read meets the lock of a crashed writer, and would be blocked for ever. So the store resolves foreign locks
 //! with its own client (J10).
 //!
-//! These callers also may not decide the kind (raw or transactional) of a new cluster whose kind is still *open* (T21).
+//! A new cluster is *open*: its kind (raw or transactional) is not decided yet. A request of root can decide the kind,
+//! but a request of these callers cannot (T21).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -71,8 +72,8 @@ impl Evaluator {
                 deliver(Err(error), None);
             }
             Ok(Way::Unfit) => deliver(Ok(Answer::Command(CommandResponse::default())), None),
-            // These two cases need a task. A store without transactions skips it, because it refuses the request
-            // anyway.
+            // A task is needed to ask the coordinator for the kind of an open cluster, or to list the locks for a
+            // request without keys. A store without transactions skips the task, because it refuses the request anyway.
             Ok(way) if (is_open || way == Way::Keyless) && self.transactions.is_some() => {
                 let access = access.clone();
                 self.in_task(conditions.deadline, deliver, |evaluator, _| async move {
@@ -148,8 +149,8 @@ impl Evaluator {
                 }
                 let snapshot = client.snapshot(Timestamp::ZERO);
                 let may_live = snapshot.lock_resolver().resolve_or_conflict(locks, never_wait).await.is_err();
-                // A write gets a conflict while the lock may live. In all other cases the caller gets "busy", and
-                // repeats its request.
+                // A write gets a write conflict while the lock's transaction may still run. In all other cases the
+                // caller gets "busy", and repeats its request.
                 match conflict {
                     Some(conflict) if may_live => Ok((conflict, None)),
                     _ => Err(LOCKED),
@@ -174,7 +175,8 @@ impl Evaluator {
             Answer::Changes(ChangesResponse { locks, .. }) | Answer::Poll(PollResponse { locks, .. }) => {
                 self.clear_for_watch(locks);
             }
-            // These locks can be left out, because the transaction meets them again when it reads or writes their keys.
+            // The answer to a request for a range lock lists the key locks in that range. The foreign ones can be left
+            // out, because the transaction meets them again when it reads or writes their keys.
             Answer::RangeLock(claim) => claim.locks.retain(|lock| !is_foreign(rights, lock)),
             Answer::Waits(all) => all.waits.retain(|wait| rights.allows(Need::Read(Keys::One(&wait.key)))),
             other => errors_of_write(other).iter().filter_map(lock_in).for_each(meet),
@@ -183,8 +185,8 @@ impl Evaluator {
     }
 
     /// Resolves the locks in the answer to a watch, in the background. The answer is correct with its locks, so it does
-    /// not wait for that. Locks that are not foreign are resolved too, because a watch that was refused once stops
-    /// checking any lock for a while.
+    /// not wait for that. Locks that are not foreign are resolved too. The reason is that after one refused
+    /// `CheckTxnStatus`, the client's watch checks no lock at all for a minute.
     fn clear_for_watch(&self, locks: &[LockInfo]) {
         let Some(transactions) = &self.transactions else { return };
         let due = transactions.watched().take_due(locks, Timestamp::ZERO);
@@ -327,7 +329,8 @@ fn lock_in(error: &KeyError) -> Option<&LockInfo> {
     error.locked.as_deref()
 }
 
-/// Tells the store's resolver not to wait for any living lock. The deadlock detector would not see such a wait (T16).
+/// Tells the store's resolver not to wait for the lock of any running transaction. The deadlock detector would not see
+/// such a wait (T16).
 fn never_wait(_: &LockInfo) -> bool {
     false
 }

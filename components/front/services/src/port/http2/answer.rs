@@ -54,8 +54,8 @@ async fn send_body(mut body: Body, stream: &mut SendStream<Bytes>) -> Result<(),
     }
 }
 
-/// Waits until the stream may send at least one byte. `h2` then buffers the whole part, so a client that reads nothing
-/// holds at most the send buffer and two parts.
+/// Waits until the stream may send at least one byte. `h2` then buffers the whole next part of the body. So for a
+/// client that reads nothing, the server holds at most the send buffer and two parts.
 ///
 /// The window is reserved only when a part is ready. An idle stream would otherwise keep it from the other streams.
 async fn await_window(stream: &mut SendStream<Bytes>) -> Result<(), h2::Error> {

@@ -32,7 +32,7 @@ impl OpenBodies {
         let inbox = Arc::new(Mutex::new(inbox));
         if self.0.len() == self.0.capacity() {
             self.0.retain(|inbox| inbox.strong_count() > 0);
-            // The list gets room for as many bodies as it has, so that the next such pass is far away.
+            // Leave as many free slots as there are open bodies, so that the next pass over the list is far away.
             self.0.reserve(self.0.len());
         }
         self.0.push(Arc::downgrade(&inbox));
@@ -89,7 +89,8 @@ impl Inbox {
             return Poll::Ready(Some(Ok(self.gathered.split_to(MAX_PART_BYTES).freeze())));
         }
         if !self.gathered.is_empty() {
-            // The buffer leaves with its last part, because a stream may rest for long after a burst.
+            // Give the whole buffer away with its last part, to free its memory. A stream may be idle for long after a
+            // burst.
             return Poll::Ready(Some(Ok(std::mem::take(&mut self.gathered).freeze())));
         }
         let polled = self.stream.poll_data(task);
@@ -109,8 +110,8 @@ impl Inbox {
 
 impl Drop for Inbox {
     fn drop(&mut self) {
-        // `h2` releases only the frames that it still has. The rest would block the connection's window for as long as
-        // the answer lasts.
+        // `h2` releases the window only for the frames that it still has. The gathered bytes would block the
+        // connection's window for as long as the answer lasts.
         if !self.gathered.is_empty() {
             self.release_window(self.gathered.len());
         }

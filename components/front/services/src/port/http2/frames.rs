@@ -1,7 +1,8 @@
 //! Looks at the heads of the HTTP/2 frames that a client sends, before the crate `h2` reads them.
 //!
 //! - The reader pauses after some hundred small DATA frames. `h2` reads all frames that wait in the socket before any
-//!   call runs, and each unread frame costs it about 256 bytes. During the pause the connection takes them out of `h2`.
+//!   call runs, and each unread frame costs it about 256 bytes. During the pause the connection moves the bytes of
+//!   those frames out of `h2`, into one buffer for each request.
 //! - An empty DATA frame that does not end its stream means nothing, and some proxies send one with each request. `h2`
 //!   would end the connection at the 101st. So such a frame gets a type that HTTP/2 does not know, and `h2` skips it.
 
@@ -84,7 +85,8 @@ impl Frames {
             let [high, middle, low, kind, flags, ..] = self.head;
             let length = u32::from_be_bytes([0, high, middle, low]) as usize;
             let is_inner_data = kind == DATA && flags & END_STREAM == 0;
-            // If a read ends between the type and the flags, the frame stays as it is. `h2` allows a hundred of those.
+            // If a read ends between the type and the flags, the type has already gone to `h2`, and the frame stays as
+            // it is. That is rare, and `h2` allows a hundred empty frames.
             let has_type_and_flags = known <= TYPE_AT && self.head_bytes > FLAGS_AT;
             if has_type_and_flags && is_inner_data && length == 0 {
                 bytes[at + TYPE_AT - known] = UNKNOWN_TYPE;
