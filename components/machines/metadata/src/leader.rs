@@ -82,7 +82,7 @@ pub(crate) struct Leader {
     unplaced_told: Option<Instant>,
     /// The log messages of the present step.
     pub(crate) notices: Vec<Notice>,
-    /// The last logged state of each store that is slow, or is not trusted again yet.
+    /// The last logged state of each store that is slow, or was slow so lately that placement does not trust it yet.
     slowness_told: BTreeMap<StoreId, Slowness>,
     /// The empty stores that the write under way removes. Placement treats them as leaving, so they get no new peer.
     closed: Vec<StoreId>,
@@ -167,6 +167,7 @@ impl Leader {
         leader.meta.scheduling.put_into_force(&Scheduling::default(), &mut leader.placement, &mut leader.notices);
         let nothing = Plan { writes: Vec::new(), meta: leader.meta.clone(), held: Vec::new() };
         let mut plan = leader.plan_write(config, at).unwrap_or(nothing);
+        // The two `planted!` branches are bugs that tests switch on. They are off in production.
         if planted!("ids-given-again") {
             leader.ids = IdAllocator::resume(leader.meta.id_bound.saturating_sub(crate::allocate::ids::RESERVE_STEP));
         }
@@ -309,14 +310,16 @@ impl Leader {
         let soundness = stats.soundness.take().unwrap_or_default();
         let is_shut = soundness.server.as_ref().is_some_and(|server| server.is_shut);
         let repair = self.follow_repairs(at, &stats, soundness);
-        // A damaged store whose engines are shut only asks for its rebuild. It votes no more, so it must not count as
-        // connected. It has not counted its peers either, so it must not count as empty (C11).
+        // A damaged store that has shut its storage engines only asks for its *rebuild*: its replacement by a new store
+        // on the same server. It votes no more, so it must not count as connected. It has not counted its peers either,
+        // so it must not count as empty (C11).
         if is_shut {
             return Ok(StoreAnswer { state, cluster_version: String::new(), bounds, level, reached_level, repair });
         }
         let higher = stats.known_bounds.map(Bounds::from).filter(|known| known.max(bounds) != bounds);
         if let Some(known) = higher.filter(|known| self.is_successor() && known.ids <= bounds.ids) {
-            // The lost coordinator gave later timestamps than the unsafe recovery knew of. Continue above them (U7).
+            // An unsafe recovery has made this coordinator, and its lost predecessor gave later timestamps than that
+            // recovery knew of. Continue above them (U7).
             self.oracle.pass(Timestamp::from_parts(believed(known.timestamps_ms), 0));
         } else if let Some(known) = higher {
             let cause = format!(
@@ -360,8 +363,8 @@ impl Leader {
         repair
     }
 
-    /// Returns whether an unsafe recovery has made this system region. The terms of such a region begin at its epoch's
-    /// version, which is at least `RECOVERY_FENCE_STEP` (U7).
+    /// Returns whether an unsafe recovery has made this system region (U7). Such a recovery raises the version in the
+    /// region's epoch to at least `RECOVERY_FENCE_STEP`, and the region's raft terms begin at that version.
     fn is_successor(&self) -> bool {
         self.admission.is_some() && self.term.0 >= RECOVERY_FENCE_STEP
     }
@@ -486,7 +489,7 @@ impl Leader {
     }
 
     /// Prepares the next write. Returns `None` unless a request waits for a write, a bound is nearly reached, the
-    /// founding can end, or the record of a scheduler's pause is due.
+    /// founding can end, or the end or the remaining time of a scheduler's pause must be written.
     pub(crate) fn plan_write(&mut self, config: &CoordinatorConfig, latest: Moment) -> Option<Plan> {
         let bound_ms = self.meta.timestamp_bound_ms;
         let needs_bound = !self.waiting.is_empty() || self.oracle.bound_is_low(latest, bound_ms);
@@ -528,8 +531,8 @@ impl Leader {
             meta_update.end_founding();
         }
         meta_update.meta.scheduling.count_down(latest.now, &mut meta_update.writes);
-        // A seal moves the single coordinator into the stores, and must be the last change of its write. A later change
-        // could remove a store that the seal has made a voter of the system region.
+        // `Change::Seal` moves the single coordinator into the stores, and must be the last change of its write. A
+        // later change could remove a store that the seal has made a voter of the system region.
         let batch = self.changes.len().min(config.capacities.coordinator_batch);
         let seal = self.changes.iter().take(batch).position(|(_, change)| matches!(change, Change::Seal { .. }));
         let count = seal.map_or(batch, |seal| seal + 1);

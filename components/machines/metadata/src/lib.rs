@@ -28,8 +28,9 @@
 //!   both bounds. So no timestamp or id repeats or goes back, after any crash and with any clock. The stores
 //!   also know both bounds. So a new coordinator that replaces one with a lost disk continues above them too.
 //! - **D14.** The first layout goes only to the disks for which it was made, and never to a disk that has confirmed its
-//!   bootstrap. A random *instance id* identifies each disk.
-//! - **C11.** A leaving store is gone only when [`placement::Placement::is_empty`] says so.
+//!   bootstrap. A random *instance id* identifies each disk. So an emptied disk cannot vote again as its former store.
+//! - **C11.** A store that is being removed becomes a tombstone only when [`placement::Placement::is_empty`] says that
+//!   it holds no peer.
 //! - **H5.** One server at a time has the permit to replace its damaged store by a new one. The server is told so only
 //!   while no region needs the damaged store for its quorum.
 //! - **T18.** Safe points only advance. They pass no barrier, and every later timestamp lies above them.

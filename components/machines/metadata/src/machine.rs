@@ -333,8 +333,8 @@ impl Machine {
         match &mut self.phase {
             Phase::Serving(leader) => {
                 effects.extend(leader.take(&self.config, at, request).map(Effect::Answer));
-                // Check this before any command is sent. The commands of an outdated coordinator may have ids that were
-                // given before.
+                // `outdated` is set if a store has reported higher bounds than this coordinator's records have. Check
+                // it before any command is sent, because the commands may then have ids that were given before.
                 if let Some(error) = leader.outdated.take() {
                     return self.fail(error, effects);
                 }

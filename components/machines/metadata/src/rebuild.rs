@@ -3,8 +3,8 @@
 //! The result is the same kind of records as every coordinator has. The new coordinator loads them, and heartbeats
 //! report the regions. Data that the stores do not have are lost: barriers (service GC safe points), changed settings,
 //! pauses of schedulers, evictions of leaders, and placement rules. The number of replicas is the one that most regions
-//! have. If that would take voters from other regions, the new coordinator begins with `schedule.halt-scheduling`: most
-//! regions may have been under a rule with fewer replicas.
+//! have. But these regions may have been under a lost rule with fewer replicas. So if any region has more voters, the
+//! new coordinator begins with `schedule.halt-scheduling`, and removes none of them.
 //!
 //! An id that is given twice destroys data. So the new ids begin above every id that the lost coordinator can have
 //! given. A coordinator gives ids and timestamps only up to durable *bounds*, and ids come in *blocks* of a million.
@@ -391,8 +391,8 @@ fn bounds(surveys: &BTreeMap<StoreId, StoreSurvey>, is_complete: bool, unix_ms: 
     // Use the stores' start times too. This machine's clock may be behind, and a store that has restarted may have
     // missed all later bounds.
     let starts = surveys.values().map(|survey| u64::try_from(survey.description.start_timestamp).unwrap_or(0));
-    // A store may have started long ago, which does not mean that its clock was never set. So pass 0, and each start
-    // counts.
+    // `agreed_time_ms` ignores times that lie far before `known_ms`, as those of clocks that were never set. But a
+    // store may really have started long ago. So pass 0 as `known_ms`, and each start counts.
     let started_ms = agreed_time_ms(starts.map(|seconds| seconds.saturating_mul(1000)), 0);
     Bounds {
         ids: blocks_behind(told.ids.max(met), blocks).min(LAST_BOUND),

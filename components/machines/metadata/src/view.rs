@@ -359,8 +359,8 @@ impl<'a> View<'a> {
         self.leader.meta.barriers.iter().filter(|(name, _)| is_log_backup(name))
     }
 
-    /// Returns the holds of this cluster's standby clusters, including the expired ones. A standby itself lists none
-    /// (M15).
+    /// Returns the holds of this cluster's standby clusters, including the expired ones, which still show how far a
+    /// standby lags. If this cluster is a standby itself, the list is empty (M15).
     pub fn standbys(&self) -> impl Iterator<Item = (&'a Bytes, &'a Barrier)> + use<'a> {
         let is_primary = !self.safe_points().role.is_standby();
         self.leader.meta.barriers.iter().filter(move |(name, _)| is_primary && is_standby(name))

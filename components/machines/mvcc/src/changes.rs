@@ -94,8 +94,8 @@ impl<'a> Changes<'a> {
 
     /// Writes a version at any commit timestamp, and corrects the last changes of the row's records above it.
     pub(crate) fn put_version(&mut self, row: &[u8], commit_ts: Timestamp, record: &Record) -> Result<(), ReadError> {
-        // The commit timestamp may come from the resolver, which got it from another store. The check of incoming
-        // requests has not seen such a timestamp.
+        // The commit timestamp may come from the store's resolver of locks, which got it from the primary key's store.
+        // The check of incoming requests has not seen such a timestamp, so check it here.
         check_order(record.start_ts.0, commit_ts.0).map_err(|reason| RequestError::Invalid { reason })?;
         let stored = key::commit(row, commit_ts);
         if !record.kind.is_data() {
@@ -156,8 +156,9 @@ impl<'a> Changes<'a> {
 
     /// Writes a rollback with its last change.
     fn put_rollback(&mut self, row: &[u8], start_ts: Timestamp) -> Result<(), ReadError> {
-        // Raise max_ts, so that no later async commit lands below this record. The second phase of that commit may
-        // reach a leader of an older release, which would not correct the record's last change.
+        // Raise max_ts, so that no later async commit gets a commit timestamp below this rollback. The `Commit` request
+        // of that transaction may reach a leader of an older release, which would not correct the rollback's last
+        // change. Readers would then skip the version.
         self.context.memory.raise_max_ts(start_ts.0.saturating_sub(1));
         self.put_unchanged(row, key::rollback(row, start_ts), Entry::Rollback { last_change: None })
     }
@@ -165,7 +166,7 @@ impl<'a> Changes<'a> {
     /// Writes a rollback record for a transaction that has no lock on the row, so that its late prewrite fails.
     pub(crate) fn forbid(&mut self, row: &[u8], start_ts: Timestamp) -> Result<(), ReadError> {
         // Another transaction's lock may commit below this record, and a leader of an older release would not correct
-        // the last change. So the record gets none while such a lock exists.
+        // the record's last change. So the record gets no last change while such a lock exists.
         if self.context.lock(row)?.is_some_and(|lock| lock.kind.is_data()) {
             let entry = Entry::Rollback { last_change: None };
             self.batch.put(ColumnFamily::Write, key::rollback(row, start_ts), entry.encode());
@@ -204,8 +205,9 @@ impl<'a> Changes<'a> {
             && self.commit != Some(CommitMode::OnePhase)
             && self.unlocked.iter().any(|row| !memory.locks.is_unstored(row))
         {
-            // A batch that removes a stored lock may pass a full disk, because the number of stored locks bounds such
-            // batches (T8). Locks in memory give no such bound: a full disk does not stop new ones.
+            // With `Growth::Ends`, the store accepts the batch even when its disk is full. That is safe if the batch
+            // removes a lock from the engine, because the number of such locks bounds such batches (T8). Pessimistic
+            // locks that are only in memory give no such bound: a full disk does not stop new ones.
             self.batch.growth = Growth::Ends;
         }
         Step::Write(self.batch, answer)

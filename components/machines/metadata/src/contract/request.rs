@@ -47,14 +47,14 @@ pub struct StoreAnswer {
     pub state: StoreState,
     /// The oldest version in the cluster.
     pub cluster_version: String,
-    /// The upper bounds of all ids and timestamps that were given so far. The store keeps them on disk, so that a new
-    /// coordinator can continue above them if this one's disk is lost.
+    /// The upper bounds of all ids and timestamps that were given so far. The store keeps them on disk. If the
+    /// coordinator's disk is lost, a new coordinator continues above them.
     pub bounds: Bounds,
     /// The level that the store must write to its disk, which keeps older programs from starting there (C17).
     pub level: u32,
-    /// The level that all stores have on their disks. Features wait for this one.
+    /// The level that all stores have on their disks. A new feature stays off until this level is high enough for it.
     pub reached_level: u32,
-    /// What the store must do for the repair of a damaged store, be it this one or another (H5).
+    /// What the store must do for the repair of a damaged store, which may be itself or another store (H5).
     pub repair: Repair,
 }
 
@@ -298,7 +298,8 @@ pub enum Change {
         /// Receives the regions, or the instruction to wait.
         reply: Reply<LayoutAnswer>,
     },
-    /// A store confirms that its first regions are durable, before it serves. It never gets them a second time (D14).
+    /// A store confirms that its first regions are durable, before it serves. The store never gets them a second time:
+    /// a store that asks again has lost its disk, and with it its raft votes (D14).
     ConfirmBootstrap {
         /// The store.
         store: StoreId,
@@ -344,8 +345,8 @@ pub enum Change {
         /// Answered when the level is durable.
         reply: Reply<()>,
     },
-    /// Replaces the users and roles, if the given policy has a newer stamp (J5). Two concurrent changes of one policy
-    /// have the same stamp, so only the first succeeds.
+    /// Replaces the *policy* (the users and roles), if the given policy has a newer *stamp*, which is its version (J5).
+    /// Two concurrent changes of one policy have the same stamp, so only the first succeeds.
     SetPolicy {
         /// The next policy, or a store's copy of the policy after an unsafe recovery.
         policy: PolicyRecord,

@@ -29,8 +29,8 @@ pub fn is_log_backup(name: &[u8]) -> bool {
     name.starts_with(b"raftyard-hold-backup/") || name.starts_with(b"raftyard-hold-backup-once/")
 }
 
-/// Returns whether a barrier is the hold of a standby cluster's replicator. Such a barrier also stays after it expires
-/// (M15).
+/// Returns whether a barrier is the hold of a replicator, which copies this cluster's changes to a standby cluster.
+/// Such a barrier also stays after it expires, so that the primary still knows the standby's lag (M15).
 pub fn is_standby(name: &[u8]) -> bool {
     name.starts_with(b"raftyard-hold-standby/")
 }

@@ -38,8 +38,8 @@ pub struct StoreDescription {
     pub start_timestamp: i64,
     /// The labels for placement, which give the store's location and purpose.
     pub labels: BTreeMap<String, String>,
-    /// The instance id: a random number that identifies the store's disk. `None` from a release that cannot host a
-    /// coordinator. A [`StoreRecord`] has the instance in its own field, and `None` here.
+    /// The instance id: a random number that identifies the store's disk. It is `None` if the store's release is too
+    /// old to run a coordinator inside the store. A [`StoreRecord`] has the instance in its own field, and `None` here.
     pub instance: Option<InstanceId>,
     /// Whether the store says that it has joined the cluster before. Always false in a [`StoreRecord`].
     pub has_joined: bool,
@@ -63,8 +63,8 @@ impl StoreDescription {
         self.version.parse::<Version>().map_err(|error| error.to_string())
     }
 
-    /// Checks the size and the labels, but no address. That suffices for an embedded member, whose network has its own
-    /// form of addresses, or none.
+    /// Checks the size and the labels, but no address. That suffices for a store that is embedded in an application,
+    /// whose network has its own form of addresses, or none.
     pub(crate) fn validate_member(&self) -> Result<(), String> {
         let texts = [&self.peer_address, &self.status_address, &self.git_hash, &self.deploy_path, &self.version];
         let labels = self.labels.iter().flat_map(|(key, value)| [key, value]);
@@ -146,8 +146,8 @@ pub(crate) struct Heard {
     pub(crate) stats: StoreStats,
 }
 
-/// Converts the instance id in a store's message. Returns `None` for 0, which comes from a release that cannot host a
-/// coordinator.
+/// Converts the instance id in a store's message. Returns `None` for 0, which means that the store's release is too old
+/// to report one.
 pub fn instance(field: u64) -> Option<InstanceId> {
     (field != 0).then_some(InstanceId(field))
 }
@@ -180,7 +180,7 @@ impl StoreHealth {
 pub struct StoreView<'a> {
     /// The store's durable record.
     pub record: &'a StoreRecord,
-    /// The store's newest heartbeat to this leader.
+    /// The store's newest heartbeat to the present leader of the coordinator.
     pub stats: Option<&'a StoreStats>,
     /// When that heartbeat came, in milliseconds since the Unix epoch. Zero if none has come.
     pub last_heartbeat_unix_ms: u64,

@@ -53,12 +53,12 @@ impl MetaUpdate<'_> {
         }
     }
 
-    /// Checks that a new store may take the address of `holder`, a store that has served. The holder keeps its record,
-    /// because its disk may return.
+    /// Checks that a new store may take the address of `holder`, a store that has been part of the cluster. The holder
+    /// keeps its record, because its disk may return.
     pub(super) fn succeed_at_address(&self, now: Instant, holder: &StoreRecord) -> Result<(), CoordinatorError> {
         let (address, holder) = (holder.description.address.clone(), holder.description.id);
-        // The holder is damaged, and has the permit for its rebuild. Its server has set the old data aside, and returns
-        // at once as the new store (H5).
+        // The holder is damaged, and the coordinator has permitted its server to replace it by a new store. That server
+        // has set the old data aside, and now registers the new store (H5).
         if self.meta.is_permitted(holder) {
             return Ok(());
         }
@@ -97,7 +97,8 @@ impl MetaUpdate<'_> {
         }
     }
 
-    /// Ends the founding of a new cluster. Each region has had all its voters, so clients get routes from now on.
+    /// Ends the *founding* of a new cluster: the time in which its regions are copied from the first store to others.
+    /// Each region has had all its voters, so the coordinator tells clients of the regions from now on.
     pub(crate) fn end_founding(&mut self) {
         self.meta.is_founding = false;
         self.writes.push(Record::Founding.delete());
@@ -140,8 +141,8 @@ impl MetaUpdate<'_> {
         heard.ok_or_else(|| format!("store {store} has not reported lately: start it, or remove it"))
     }
 
-    /// Checks that a store can host a coordinator. Returns its record with the instance id from its heartbeats, because
-    /// the record of a rebuilt coordinator may lack that id.
+    /// Checks that a store can host a coordinator. Returns its record with the instance id from its heartbeats. The
+    /// stored record may lack that id, if the records were rebuilt after the loss of the coordinator's disk.
     fn ready_to_host(&self, now: Instant, record: &StoreRecord) -> Result<StoreRecord, String> {
         let store = record.description.id;
         match instance(self.heard_lately(now, store)?.stats.instance) {

@@ -64,7 +64,8 @@ pub(crate) struct MetaUpdate<'a> {
     pub(crate) is_successor: bool,
     pub(crate) heard: &'a BTreeMap<StoreId, Heard>,
     pub(crate) ids: &'a mut IdAllocator,
-    /// The largest bound of the ids that may be written. It keeps the ids near the bound that the stores know.
+    /// The largest bound of the ids that may be written. It keeps the ids near the bound that the stores have on disk,
+    /// so that after the loss of the coordinator's disk a new coordinator can continue above all given ids.
     pub(crate) id_ceiling: u64,
     pub(crate) oracle: &'a mut TimestampOracle,
     pub(crate) placement: &'a Placement,
@@ -80,7 +81,7 @@ pub(crate) struct MetaUpdate<'a> {
 impl MetaUpdate<'_> {
     /// Removes a store that an unsafe recovery has given up. Writes may be lost with it, so the first ban of a store
     /// ends all watches and running transactions (U12). A repeated ban ends nothing, because a recovery repeats its
-    /// bans after the keys are served again.
+    /// bans when the cluster serves again, and new transactions must not suffer from that.
     fn ban_store(&mut self, at: Moment, store: StoreId) {
         let Some(record) = self.meta.stores.get(&store).map(|record| (**record).clone()) else { return };
         if record.instance != Some(InstanceId::BANNED) && self.meta.cluster.kind == ClusterKind::TXN {
@@ -248,9 +249,9 @@ impl MetaUpdate<'_> {
     /// - If the other store never got a layout, it holds nothing: it crashed before it could store its id, and joins
     ///   again now. So the new store replaces it.
     /// - Otherwise the new store is refused or has to wait.
-    /// - A store that is already part of the cluster may take any address: machines may change their addresses, and two
-    ///   machines may even swap them. A store tells its identity on every connection, so an outdated address does no
-    ///   harm until its store registers again.
+    /// - A registering store that is already part of the cluster may take any address: machines may change their
+    ///   addresses, and two machines may even swap them. A store tells its identity on every connection, so an outdated
+    ///   address does no harm until its store registers again.
     fn holder_of_address(
         &self,
         now: Instant,
@@ -357,7 +358,8 @@ impl MetaUpdate<'_> {
     }
 
     /// Sets placement rules. Regions are split at the borders of rules, and only a raw cluster can have borders that
-    /// are not encoded keys. So such a border makes an undecided (open) cluster raw (T21).
+    /// are not encoded keys. So if it is not decided yet whether the cluster is raw or transactional (its kind is
+    /// `Open`), such a border makes it raw (T21).
     fn set_rules(&mut self, rules: Vec<Rule>) -> Result<(), CoordinatorError> {
         let borders = || rules.iter().flat_map(|rule| [&rule.range.start, &rule.range.end]);
         let wanted = if borders().any(|border| is_plain(border)) { ClusterKind::Raw } else { ClusterKind::Open };
@@ -376,12 +378,13 @@ impl MetaUpdate<'_> {
         for (name, value) in &settings {
             placement.set(name, value)?;
         }
-        // An earlier release cannot read the record of this setting, so the upgrade must be finished first (C17).
+        // `schedule.enable-rebuild = false` needs a record that an earlier release cannot read. So the upgrade must be
+        // finished first (C17).
         if !placement.enable_rebuild {
             self.check_rebuild_level()?;
         }
-        // Compare all settings, because one may have changed another: the isolation level is reset when its label is
-        // removed.
+        // Compare all settings, because one may have changed another: `replication.isolation-level` is reset when its
+        // label is removed from the location labels.
         let before = self.meta.placement(self.config)?;
         for name in SETTINGS {
             let changed = placement.get(name).filter(|value| before.get(name).as_ref() != Some(value));
@@ -482,8 +485,8 @@ impl MetaUpdate<'_> {
 
     fn confirm_bootstrap(&mut self, store: StoreId, instance: InstanceId) -> Result<(), CoordinatorError> {
         let record = self.joined_store(store, instance)?;
-        // If the coordinator was rebuilt while this store was missing, the record has no instance and says only that
-        // the store has bootstrapped. Such a store may confirm.
+        // If the coordinator's records were rebuilt after the loss of its disk while this store was missing, the
+        // store's record has no instance, and says only that the store has bootstrapped. Such a store may confirm.
         if record.instance.is_none() && !record.bootstrapped {
             let reason = "it never asked for its part of the layout: ask, bootstrap, then confirm".to_owned();
             return Err(CoordinatorError::InvalidStore { store, reason });

@@ -69,9 +69,10 @@ impl MetaUpdate<'_> {
     }
 
     fn permit(&mut self, at: Moment, rebuild: RebuildRecord) {
-        // Check the permit again: two stores may both have found it free before this write.
+        // Check again that the permit is free: two damaged stores may both have been chosen for it before this write.
         match self.meta.permit().cloned() {
-            // The successor is damaged too. End the first rebuild, so that the permit stays with the same server.
+            // The damaged store is the successor in the rebuild that has the permit. End that rebuild, so that the
+            // permit stays with the same server.
             Some(holder) if holder.successor == Some(rebuild.store) => self.end_rebuild(at, holder),
             Some(_) if !planted!("two-permits") => return,
             _ => {}

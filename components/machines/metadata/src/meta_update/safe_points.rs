@@ -1,8 +1,8 @@
 //! Changes of the safe points, and of the barriers (service GC safe points) that hold them back (T18, T19).
 //!
 //! No transaction may read below the *transaction safe point*. Versions below the *GC safe point* may be collected, so
-//! it never passes the first one. The *history point* is the GC safe point of the etcd port's keys. The record of the
-//! safe points also has the cluster's *role*: primary or standby.
+//! it never passes the transaction safe point. The *history point* is the GC safe point of the etcd port's keys. The
+//! record of the safe points also has the cluster's *role*: primary or standby.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,8 +22,8 @@ use crate::records::record::{Record, RecordWrite, barrier_key};
 
 /// The most expired barriers that one change deletes, so that a write stays small.
 const EXPIRE_AT_ONCE: usize = 64;
-/// The most barriers that an unsafe recovery removes. Any further ones keep the safe point at its new place until they
-/// expire.
+/// The most barriers that `end_history` ends, for example after an unsafe recovery. Any further ones keep the
+/// transaction safe point from advancing beyond its new value, until they expire.
 const REMOVE_AT_ONCE: usize = 2048;
 
 impl MetaUpdate<'_> {
@@ -72,8 +72,9 @@ impl MetaUpdate<'_> {
         }
         let (present, mut role) = (self.meta.safe_points.role, change.role);
         if present.takes(&change) {
-            // A new replicator takes the standby over. The old replicator may have raised `consistent_from` since the
-            // new one read the role, so keep the larger value.
+            // A new epoch of a standby means that a new replicator (the process that copies the primary's changes)
+            // takes over. Snapshots before `consistent_from` may have parts of transactions. The old replicator may
+            // have raised that timestamp since the new one read the role, so keep the larger value.
             if role.epoch != present.epoch && role.is_standby() {
                 role.consistent_from = role.consistent_from.max(present.consistent_from);
             }
@@ -215,8 +216,8 @@ impl MetaUpdate<'_> {
         if ttl_seconds <= 0 {
             self.delete_barrier(&service);
         } else if is_collector {
-            // An application's GC worker announces its target by this request. As a barrier, that target would stop all
-            // resolve-locks passes after the worker's last run.
+            // An application's GC worker announces its target by this request, so advance the safe point to it. As a
+            // barrier, that target would stay after the worker's last run, and would stop the stores' own GC.
             self.advance_txn(at, safe_point)?;
         } else if safe_point >= self.meta.safe_points.txn.max(oldest.unwrap_or_default()) {
             self.set_barrier(at, service, safe_point, Duration::from_secs(ttl_seconds.cast_unsigned()))?;

@@ -6,8 +6,9 @@
 //! one durable decision gives the same records to all first voters. A hosted coordinator only loads these records, and
 //! never creates a cluster by itself.
 //!
-//! The *layout* (the list of a cluster's first regions) is empty in these records. The first regions soon have other
-//! members, so the list would only misroute the clients of a later leader.
+//! The *layout* (the list of a cluster's first regions) is empty in these records. Each new leader of the coordinator
+//! routes clients by that list until the regions have sent heartbeats. But the first regions soon have other members,
+//! so the list would only send clients to the wrong stores.
 
 use std::collections::BTreeMap;
 
@@ -106,9 +107,9 @@ pub fn for_founding(
     Ok((assemble(config, &[store], last_id, unix_ms, records)?, regions))
 }
 
-/// Returns the records for the coordinator of a static cluster. The cluster's id counter has given no id above
-/// `last_id`, and the decision that creates the system region also closes that counter. The voters are the first three
-/// of `members` that were not removed.
+/// Returns the records for the coordinator of a static cluster. So far, such a cluster has taken its ids from a counter
+/// of its own, which has given no id above `last_id`. The decision that creates the system region also closes that
+/// counter, so no id is given twice. The voters are the first three of `members` that were not removed.
 ///
 /// # Errors
 /// `Config`, or `Invalid` without members or with too many.

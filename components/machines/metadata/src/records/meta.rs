@@ -44,7 +44,8 @@ pub(crate) struct Meta {
     /// The settings of placement that people have changed, by name.
     pub(crate) settings: BTreeMap<String, String>,
     pub(crate) scheduling: Scheduling,
-    /// The records of rebuilds and drains, by the id of the damaged store.
+    /// The records of rebuilds and *drains*, by the id of the damaged store. A drain moves that store's replicas to
+    /// other stores.
     pub(crate) rebuilds: BTreeMap<StoreId, RebuildRecord>,
     /// See [`Record::Founding`].
     pub(crate) is_founding: bool,
@@ -177,8 +178,8 @@ impl Meta {
     pub(crate) fn placement(&self, config: &CoordinatorConfig) -> Result<PlacementConfig, CoordinatorError> {
         let mut placement =
             PlacementConfig { max_replicas: self.cluster.replicas as usize, ..config.placement.clone() };
-        // Apply the settings in the order of `SETTINGS`, because the isolation level is valid only after its label is
-        // set.
+        // Apply the settings in the order of `SETTINGS`, because `replication.isolation-level` must name one of the
+        // location labels, which must therefore be set first.
         for name in SETTINGS {
             if let Some(value) = self.settings.get(name) {
                 placement.set(name, value).map_err(|error| CoordinatorError::Failed { cause: error.to_string() })?;
@@ -191,8 +192,8 @@ impl Meta {
     }
 
     /// Returns the time by which barriers expire: that of the TSO, which never goes back. If the wall clock counted and
-    /// were set back, a store's barrier would stop all GC for that long. Only a raw cluster uses the wall clock,
-    /// because its safe points need not be timestamps.
+    /// were set back by an hour, a barrier would expire an hour late, and would stop all GC until then. Only a raw
+    /// cluster uses the wall clock, because its safe points need not be timestamps.
     pub(crate) fn barrier_time_ms(&self, unix_ms: u64, present: Timestamp) -> u64 {
         if self.cluster.kind == ClusterKind::Raw { unix_ms } else { present.physical_ms() }
     }

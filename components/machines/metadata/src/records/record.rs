@@ -63,7 +63,8 @@ pub enum RecordWrite {
     Delete(Bytes),
 }
 
-/// The cluster's identity. It is written once, and once more when an undecided (open) cluster gets its kind.
+/// The cluster's identity. It is written once. If the cluster began without a decision between raw and transactional
+/// keys (kind `Open`), it is written again with that decision.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClusterRecord {
     /// The cluster's id.
@@ -126,7 +127,8 @@ pub enum Record {
     Eviction(StoreId),
     /// A placement rule for a key range (B8).
     Rule(Rule),
-    /// The cluster was founded on one store, and its regions have not had all their voters yet. Clients get no route.
+    /// The cluster was founded on one store, and its regions have not had all their voters yet. The coordinator tells
+    /// clients of no region until then, so that no write depends on one disk.
     Founding,
     /// The coordinator has moved from its own process into the stores. It has given its records to this region, the
     /// *system region*, for good.

@@ -58,7 +58,8 @@ impl Scheduling {
         self.pauses.values().any(|pause| pause.is_due(now))
     }
 
-    /// Ends the pauses that are over, and writes the remaining time of the others if that is due.
+    /// Ends the pauses that are over. From time to time it also writes the remaining time of the others, because a new
+    /// leader of the coordinator continues each pause from its record.
     pub(crate) fn count_down(&mut self, now: Instant, writes: &mut Vec<RecordWrite>) {
         for (scheduler, pause) in self.pauses.clone() {
             if pause.is_over(now) {

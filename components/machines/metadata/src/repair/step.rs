@@ -96,6 +96,7 @@ impl Repairs {
         } else if !meta.is_permitted(store) && self.has_spare(facts, store) {
             return Some(Step::Drain);
         }
+        // `cases` has only the other damaged stores here: the caller has taken this store's case out.
         if let Some(other) = self.cases.keys().find(|other| !meta.is_permitted(**other)) {
             return needs_order(&format!("store {other} is damaged too"));
         }

@@ -39,7 +39,8 @@ pub type Outcomes<T> = Arc<Mutex<Vec<Result<T, CoordinatorError>>>>;
 pub struct Bench {
     pub machine: Machine,
     pub config: CoordinatorConfig,
-    /// If set, the next start creates a hosted machine (one that runs inside a store) with this admission.
+    /// If set, the next start creates a hosted machine (one that runs inside a store). The value says which new stores
+    /// that machine admits.
     pub admission: Option<crate::Admission>,
     /// The records of each `Effect::Sealed`, by which the coordinator moves into the stores.
     pub sealed: Vec<Arc<crate::FirstRecords>>,

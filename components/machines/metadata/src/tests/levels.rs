@@ -75,7 +75,7 @@ fn timestamp(bench: &mut Bench) -> Timestamp {
     bench.ask(|reply| Request::Timestamps { count: 1, reply }).unwrap()
 }
 
-/// Makes the cluster a standby. With `above`, makes it a primary whose timestamps continue above that one.
+/// Makes the cluster a standby. With `above`, makes it a primary whose timestamps continue above that timestamp.
 fn change_role(bench: &mut Bench, above: Option<Timestamp>) -> Result<ClusterRole, String> {
     let (expected, epoch) = (bench.view().safe_points().role.epoch, timestamp(bench));
     let role = ClusterRole { epoch, since: above.map_or(epoch, |_| Timestamp::ZERO), ..ClusterRole::default() };

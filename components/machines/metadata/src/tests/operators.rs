@@ -13,7 +13,8 @@ use types::{
 use super::bench::{Bench, End, Outcomes, description, reply};
 use crate::{Change, CoordinatorError, Record, Request};
 
-/// Returns a cluster with three regions on the stores 1 to 3, and an empty store 4. All of them have reported.
+/// Returns a cluster with three regions on the stores 1 to 3, and a fourth, empty store with the id 16. All of them
+/// have reported.
 pub fn bench() -> Bench {
     let mut bench = Bench::serving();
     bench.lay_out();
@@ -112,7 +113,8 @@ fn obey(region: &mut RegionDescriptor, command: &RegionCommand) {
     }
 }
 
-/// Applies commands until the coordinator gives no more. A leader that is told to transfer hands over to store 2.
+/// Applies commands until the coordinator gives no more, and returns their number. A leader that is told to transfer
+/// hands over to the first peer that the command names.
 fn obey_all(bench: &mut Bench, region: &mut RegionDescriptor, mut leader: usize, mut term: u64) -> usize {
     for commands in 0..20 {
         let Some(command) = region_heartbeat(bench, region, leader, term).unwrap() else { return commands };
@@ -254,8 +256,8 @@ fn a_store_that_cannot_be_emptied_is_told_of() {
     assert_eq!(view.drain(&view.store(StoreId(1)).unwrap()), None);
 }
 
-/// Returns a cluster in which a silent store was told to leave. Its regions have moved to `others`, which have
-/// reported.
+/// Returns a cluster in which store 3 is silent and was told to leave. Its regions have moved to the stores `others`,
+/// which have reported.
 fn emptied(others: &[(u64, u32)]) -> Bench {
     let mut bench = bench();
     remove(&mut bench, 3).unwrap();

@@ -21,7 +21,8 @@ fn recover(surveys: Vec<StoreSurvey>, unix_ms: u64, incomplete: bool) -> Result<
     crate::rebuild::rebuild(surveys, OWN_ADDRESS, unix_ms, incomplete)
 }
 
-/// The ids in one block. The coordinator begins a block only when the stores know a bound of the block before.
+/// The number of ids in one block. The coordinator gives ids of a new block only when the bound that the connected
+/// stores have stored lies in the block before.
 const BLOCK: u64 = 1_000_000;
 const NOW_MS: u64 = 1_700_000_000_000;
 

@@ -385,7 +385,8 @@ fn records_unknown_to_earlier_release(bench: &Bench) -> usize {
 fn back_at_the_defaults_an_earlier_release_knows_every_record() {
     let mut bench = bench();
     let keys_before: Vec<_> = bench.durable.keys().cloned().collect();
-    // This setting gets no record before the cluster has level 2, which earlier releases refuse anyway.
+    // This setting gets no record before the cluster's level (its cluster version) is 2. Earlier releases refuse a
+    // cluster of that level anyway.
     assert!(configure(&mut bench, &[("schedule.enable-rebuild", "false")]).is_err());
     let is_later = |name: &&str| !EARLIER_SETTINGS.contains(name) && *name != "schedule.enable-rebuild";
     let later: Vec<&str> = placement::config::SETTINGS.into_iter().filter(is_later).collect();

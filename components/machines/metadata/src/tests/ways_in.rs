@@ -148,7 +148,8 @@ fn a_recovered_coordinator_takes_no_member_that_it_does_not_know() {
         bench.put_store(joiner(3)).unwrap();
     }
 
-    // A single coordinator that was made anew may lack stores, and takes them until a recovery.
+    // A coordinator in a process of its own may have been rebuilt after the loss of its disk, and may lack the records
+    // of some stores. So it admits unknown former members, until an unsafe recovery has banned a store.
     let mut bench = Bench::serving();
     bench.lay_out();
     let [early, late] = [0, 0].map(|_| next_id(&mut bench));

@@ -1,8 +1,8 @@
 //! What each request *declares* before its snapshot: the rows (encoded keys) that it latches, or the rows for whose
 //! writers it waits. This file also says which timestamps of a request raise max_ts (T9).
 //!
-//! A writer declares `blocks_from`, and a reader declares `at`. The reader waits for a writer that holds the latch of
-//! one of its rows if `blocks_from <= at`.
+//! A writer declares the timestamp `blocks_from`, and a reader declares its read timestamp `at`. The reader waits for a
+//! writer that holds the latch of one of its rows if `blocks_from <= at`.
 //!
 //! A reader raises max_ts here, before it looks at the latches. A prewrite reads max_ts in its evaluation, after it has
 //! its latches. So the prewrite sees the reader's timestamp, or the reader waits for the prewrite.
@@ -27,8 +27,9 @@ pub(super) const NOTHING: Access = Access::Read { rows: Vec::new(), at: 0 };
 /// in a later step.
 pub(super) const SEARCH: Access = Access::Scan { ranges: Vec::new(), at: 0 };
 
-/// A writer with this `blocks_from` blocks no read of values. Only two requests wait for it, because they must see all
-/// locks: a new advisory range lock (A3), and the listing of locks for a new epoch of a standby (M9).
+/// A writer with this `blocks_from` blocks no read of values. Only two requests wait for it, because they must see the
+/// locks of all transactions. One takes an advisory range lock, which keeps new writers out of a range (A3). The other
+/// is the `ScanLock` of a new owner of a standby cluster, which must end all earlier transactions (M9).
 const RANGE_LOCKS_ONLY: u64 = u64::MAX;
 
 /// Returns the `at` for a read at a timestamp. Even a read at `MAX` stays below `RANGE_LOCKS_ONLY`.
@@ -89,16 +90,20 @@ pub(super) fn declare(mvcc: &Mvcc, memory: &Memory, request: &Request, progress:
             Access::Scan { ranges: encode_ranges(&lock.ranges), at: RANGE_LOCKS_ONLY }
         }
         Request::Retire(retire) => {
-            // Raise the fence before the look at the latches, like max_ts. The retired call of a stored procedure then
-            // either sees the fence and does not run, or holds its latches and is waited for (N5).
+            // `Retire` asks whether a call of a stored procedure has committed, after its answer was lost. The leader
+            // refuses each call whose start timestamp is at or below the *fence*. Raise the fence before the look at
+            // the latches, like max_ts. The call then either sees the fence and does not run, or holds its latches and
+            // is waited for (N5).
             memory.raise_fence(retire.start_ts);
             Access::Scan { ranges: encode_ranges(&retire.ranges), at: retire.start_ts }
         }
         Request::Seal(seal) => {
-            // A seal invalidates the older tickets, which allow a put to attach a key to a lease. Raise it before the
-            // look at the latches, so that such a put is either refused or waited for (X17).
+            // A *ticket* allows a put to attach a key to an etcd-style lease of another region. The lease's *seal* is a
+            // timestamp at or below which this store refuses its tickets. Raise the seal before the look at the
+            // latches, so that a put with such a ticket is either refused or waited for (X17).
             seal.leases.iter().for_each(|lease| mvcc.seals().raise(*lease, Timestamp(seal.start_ts)));
             // A put with an older ticket may have any start timestamp, so wait for the writers at all timestamps.
+            // (`planted!` switches a bug on for tests, and is false in production.)
             Access::Read { rows, at: moment(if planted!("seal-passes-latch") { seal.start_ts } else { u64::MAX }) }
         }
         // A commit or a rollback makes readers wait only to save them the error "locked".

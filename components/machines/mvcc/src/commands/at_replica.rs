@@ -23,8 +23,8 @@ use crate::state::Mvcc;
 /// The longest time that a read waits for the leader and the TSO. After that it gets `NotLeader`, and the client asks
 /// the leader.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// The most waits of one read. It usually waits for two answers: that to a request which was in flight already, and
-/// that to its own request. This happens once for the closed timestamp, and once for the safe points.
+/// The most waits of one read. To learn a closed timestamp, the read usually waits twice: for the answer to a request
+/// that was in flight already, and for the answer to its own request. It waits twice more for the safe points.
 const MOST_WAITS: u8 = 6;
 
 /// Returns the timestamp of a read that a follower may serve, or `None` for any other request. The client must have
@@ -118,7 +118,8 @@ impl ReplicaRead {
             self.unchecked = Some((answer, sweeps));
             return self.wait(here, |waker| replica.cover(mvcc, sweeps, waker));
         }
-        // Read the safe point only now, after the check of the count: it may have risen since the evaluation.
+        // Read the safe point only now, after the check of `sweeps`: the safe point may have risen since the
+        // evaluation.
         if at < mvcc.safe_points().txn {
             return Err(here.refuse());
         }

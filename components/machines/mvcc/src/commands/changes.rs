@@ -45,7 +45,8 @@ pub(super) fn changes(
     request: &ChangesRequest,
     page: &mut Option<Box<Page>>,
 ) -> Evaluated<ChangesResponse> {
-    // A later slice has passed this check already, on the same snapshot.
+    // Only the first slice checks the safe points. The long slice reads the same snapshot, so the check holds for it
+    // too.
     if !context.turn.is_long() {
         context.await_sync()?;
         // GC may remove a delete at the safe point itself. A watch that resumes among the changes of one commit
@@ -57,7 +58,8 @@ pub(super) fn changes(
         if needed < oldest {
             return Ok(Step::Answer(ChangesResponse { oldest_ts: oldest.0, ..ChangesResponse::default() }));
         }
-        // Hold the GC safe point back although this is a background call: an active watch keeps its history (T19).
+        // A watch's request counts as background work, which does not usually hold the GC safe point back. Hold it back
+        // here, because an active watch needs its history (T19).
         context.mvcc.note_used(needed);
     }
     let page = match page {

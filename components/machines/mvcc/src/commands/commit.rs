@@ -60,8 +60,9 @@ pub(super) fn commit(
                     // found" would make the client run that transaction again, so it gets a final error (T18).
                     // A rollback record proves nothing there either: a status check writes one when it finds no
                     // version.
-                    // Compare with the txn safe point: after the recovery of a coordinator, only that one bounds the
-                    // earlier GC passes.
+                    // Compare with the txn safe point, and not with the GC safe point. After the recovery of a lost
+                    // coordinator, earlier GC passes may have gone beyond the GC safe point, but not beyond the txn
+                    // safe point.
                     context.await_sync()?;
                     let safe_point = context.mvcc.safe_points().txn;
                     let is_old = start_ts <= safe_point;

@@ -1,4 +1,5 @@
-//! The first part of a scan that only counts keys, as etcd's `count` needs (G5).
+//! Counts keys without returning them, as etcd's `count` needs (G5). A scan with `skip` does this first, before it
+//! reads any pairs.
 //!
 //! The leader keeps *cached counts*. Each says how many keys of a range had a value at a timestamp, and lists the rows
 //! (encoded keys) that have changed since. A count adds these up, corrects them by their changed rows, and reads only
@@ -53,8 +54,8 @@ enum Source {
 }
 
 impl Count {
-    /// Begins a count. Returns `None` unless the scan asks for one, goes forward, and reads a snapshot that later
-    /// commits cannot change (T9). Call this after max_ts is raised, and before the snapshot.
+    /// Begins a count. Returns `None` unless the scan asks for one with `skip`, goes forward, and reads a snapshot that
+    /// later commits cannot change (T9). Call this after max_ts is raised, and before the snapshot.
     pub(super) fn of(memory: &Memory, request: &ScanRequest) -> Option<Box<Self>> {
         let at = Timestamp(request.version);
         let is_isolated = || request.context.as_ref().is_none_or(|sent| sent.isolation_level() == IsolationLevel::Si);
@@ -120,8 +121,9 @@ impl Count {
         known: &Arc<CachedCount>,
     ) -> Result<Option<(Arc<CachedCount>, Source)>, ReadError> {
         let is_too_new = known.newest > reader.at && !planted!("tally-for-older-reader");
-        // A count whose range ends inside a cached count must read that part. So a cached count that has grown large is
-        // read again, which divides it.
+        // A cached count is of no use if it includes a version above the reader's timestamp. A cached count that has
+        // grown large is also read again, which divides it. Otherwise each request whose range ends inside it would
+        // have to read many rows.
         if is_too_new || known.keys > 2 * self.watch.bounds().cached_count_keys {
             return Ok(None);
         }
@@ -232,8 +234,8 @@ impl Count {
         Ok(behind(rest, &part.end))
     }
 
-    /// Ends the open cached count, and keeps it if it is new. A few keys at either end of the request's range are not
-    /// cached: they would replace a cached count that reaches across that end, and small ranges need none.
+    /// Ends the open cached count, and keeps it if it is new. A small one at either end of the request's range is not
+    /// kept. It would replace a cached count that reaches across that end, and a few keys are cheap to read again.
     fn close(&mut self) {
         let Some((cached, source)) = self.open.take() else { return };
         let is_edge = cached.range.start == self.range.start || cached.range.end == self.range.end;

@@ -5,9 +5,9 @@
 //! point, only the newest put or delete matters. A put stays. A delete is removed last, after all versions that it
 //! hides, or a crash in between would bring an old value back.
 //!
-//! A request searches for garbage without latches, and then latches the rows and writes a batch. It need not read them
-//! again under the latches: all locks below the safe point were resolved before that point was set, so these records
-//! never change.
+//! A request searches for garbage without latches, in *slices* that each read a limited amount. It then latches the
+//! rows and writes a batch. It need not read them again under the latches: all locks below the safe point were resolved
+//! before that point was set, so these records never change.
 //!
 //! etcd's keys are collected at the *history point*, an older safe point that follows etcd's compaction. Their versions
 //! between the two points stay, and the request measures their size (E15).
@@ -74,8 +74,8 @@ struct Row {
 }
 
 impl Row {
-    /// Adds a record that stays to the row's measured history, if only the history point keeps it. For a rollback,
-    /// `record` is `None`.
+    /// Adds the size of a record to the row's measured history, if GC keeps the record only because the history point
+    /// lies below the GC safe point. For a rollback, `record` is `None`.
     fn measure(
         &mut self,
         context: Context<'_>,

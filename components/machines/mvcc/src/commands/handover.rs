@@ -15,8 +15,8 @@ pub(super) fn hand_over(context: Context<'_>) -> Result<Step<()>, ReadError> {
     if unstored.is_empty() {
         return Ok(Step::Answer(()));
     }
-    // This write must pass a full disk, because a full disk is a reason for a leader transfer. That is safe, since the
-    // memory limit for locks bounds these writes (T8).
+    // With `Growth::Ends`, the store accepts this write even when its disk is full. It must, because a full disk is a
+    // reason for a leader transfer. That is safe, since the memory limit for locks bounds these writes (T8).
     let mut changes = Changes::new(context, Growth::Ends);
     for (row, lock) in unstored {
         changes.add(|changes| {

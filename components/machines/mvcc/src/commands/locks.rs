@@ -64,9 +64,9 @@ pub(super) fn scan(
     progress: &mut CommandProgress,
 ) -> Evaluated<ScanLockResponse> {
     if request.epoch != 0 && progress.stage != Stage::Stands {
-        // The request comes from a new owner of a standby, such as a new replicator, and names its epoch. Learn that
-        // epoch before the look at the latches. Each writer of an older epoch is then either refused or waited for
-        // (M9).
+        // The request comes from a new owner of a standby cluster, such as a new replicator of the primary's changes.
+        // Each owner has a higher *epoch*, and a store refuses writers of older epochs. Learn the request's epoch
+        // before the look at the latches. Each writer of an older epoch is then either refused or waited for (M9).
         context.await_epoch(request.epoch)?;
         progress.stage = Stage::Stands;
         return Ok(Step::Again);

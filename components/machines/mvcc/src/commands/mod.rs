@@ -214,8 +214,8 @@ impl Mvcc {
     ) -> Result<Step<Answer>, ReadError> {
         let keep = match request {
             Request::PessimisticLock(lock) if pessimistic::survives_loss(lock) => Keep::All,
-            // This client would not notice the loss of its lock. So the lock is stored, even if an earlier request has
-            // left it in memory (T31).
+            // This request's client may not notice if a leader change loses its lock. So the lock goes through raft,
+            // even if an earlier request has left it only in memory (T31).
             Request::PessimisticLock(_) => Keep::None,
             _ => Keep::Changed,
         };
@@ -244,8 +244,9 @@ impl Mvcc {
         let mut evaluated = command(Context { mvcc: self, memory, turn, view: &view }, progress);
         if let Ok(Step::Write(batch, answer)) = &mut evaluated {
             assert!(memory.replica.is_none(), "a follower has evaluated a write (V9)");
-            // Only the last batch may stay in memory. The request may still fail after an earlier batch, and the store
-            // must then know that it has had an effect. The store sees only the batches that go through raft (T1).
+            // Only the locks of a request's last batch may stay in memory. The request may still fail after an earlier
+            // batch, and the store must then know that the request has had an effect. The store sees only the batches
+            // that go through raft (T1).
             let keep = if answer.is_some() { keep } else { Keep::None };
             progress.announced = memory.locks.announce(batch, keep, |row| view.newest(row), || turn.may_keep());
         }

@@ -15,7 +15,7 @@
 //! A command that cannot go on, for example because it meets a lock, *leaves* the group without an effect.
 //!
 //! `pass` has one pass, and `queue` puts a command into the queue. `retire` finds the outcome of a command whose answer
-//! was lost, and `seal` stops late puts with a lease that is being revoked.
+//! was lost. `seal` stops late puts that would attach a key to an etcd-style lease that is being revoked.
 
 mod pass;
 mod queue;
@@ -71,7 +71,7 @@ pub(super) struct Group {
     /// The locked rows in these ranges, copied from the leader's lock table before the snapshot.
     range_view: LockView,
     walk: Option<Walk>,
-    /// Tells the leader's caches for scans that the rows are being written.
+    /// Tells the leader's caches for scans (of empty ranges, and of key counts) that the rows are being written.
     running_write: Option<RunningWrite>,
 }
 
@@ -91,7 +91,7 @@ impl Group {
         for command in &request.commands {
             let own_rows: Vec<_> = command.keys.iter().map(|key| (key.clone(), Latched::new(key))).collect();
             let own_ranges = encode_ranges(&command.ranges);
-            // An invalid command leaves alone, with an empty response. It must not fail the others.
+            // Only the invalid command leaves the group, with an empty response. It must not fail the others.
             let fits = limits::fits_group(command)
                 && own_rows.iter().all(|(_, latched)| memory.range.contains(&latched.row))
                 && own_ranges.iter().all(|range| !range.is_empty() && memory.range.encloses(range));
@@ -200,8 +200,8 @@ impl Group {
         planted!("group-ignores-max-ts", max_ts = max_ts.min(Timestamp::ZERO));
         let above = starts.chain(records).fold(max_ts, Timestamp::max);
         let mut rows = self.rows.values().map(|latched| latched.row.clone());
-        // Enter the set of pending writes before the TSO request. Otherwise the resolved ts of a watch could pass a
-        // commit timestamp that is still on its way (W3).
+        // Enter the store's set of pending writes, which holds the resolved ts of watches back. Do that before the TSO
+        // request, or the resolved ts could pass a commit timestamp that is still on its way (W3).
         if let Some(first) = rows.next().filter(|_| !planted!("group-not-pending")) {
             let last = rows.next_back().unwrap_or_else(|| first.clone());
             *pending = Some(context.mvcc.pending().enter(above, above.next(), [first, last]).1);

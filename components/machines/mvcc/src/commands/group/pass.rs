@@ -4,6 +4,8 @@
 //! A *command* is a call of a stored procedure. It sees the snapshot, and over it the writes of the earlier commands.
 //! The first pass is the *look*, which runs at made-up timestamps, and only finds the rows (encoded keys) to latch. The
 //! last pass is the *run*, at the real commit timestamps. A *record* is a version or a rollback.
+//!
+//! A *lease* here is an etcd-style lease on keys, which its owner renews by *keep-alives*.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -130,9 +132,10 @@ impl<'a, 'b> Pass<'a, 'b> {
         if let Some(done) = self.renew_with_ttl_slack(command)? {
             return Err(Outcome::Done(done).into());
         }
-        // A caller that has lost its answer sends `Retire`, which raises the fence, so that the command cannot run
-        // later. This check is under the latches, so `Retire` either has raised the fence, or waits for the batch (N5).
-        // It is also after the snapshot, as a check of the safe point must be (T18).
+        // The leader refuses each command whose start timestamp is at or below its *fence*. A caller that has lost its
+        // answer sends `Retire`, which raises the fence, so that the command cannot run later. This check is under the
+        // latches, so `Retire` either has raised the fence, or waits for the batch (N5). The check is also after the
+        // snapshot, so GC cannot have removed a version that the command needs (T18).
         let fence = self.context.memory.fence().max(self.context.mvcc.safe_points().txn);
         if command.start_ts <= fence.0 {
             return Err(Outcome::Fence(fence.0).into());
@@ -150,9 +153,10 @@ impl<'a, 'b> Pass<'a, 'b> {
     /// Refuses a command whose tickets are too old (X17). A *ticket* allows a put to attach a key to a lease of another
     /// region. A revoke invalidates the earlier tickets with a *seal*, a timestamp in this store's memory.
     ///
-    /// The check is under the latches, so a `Seal` request either has raised its seal, or waits for the batch. Seals
-    /// that this store has not got are covered too: the leader's fence lies above those at earlier leaders, and the
-    /// epoch of the cluster's role above those in an earlier primary cluster.
+    /// The check is under the latches, so a `Seal` request either has raised its seal, or waits for the batch. Two more
+    /// timestamps cover the seals that this store has never got. The leader's *fence* begins at a new timestamp from
+    /// the TSO, so it lies above the seals at earlier leaders. The cluster's *epoch* is renewed at each change between
+    /// primary and standby, so it lies above the seals in an earlier primary cluster.
     fn check_tickets(&self, tickets: &Tickets) -> Result<(), Left> {
         let fence = if planted!("ticket-outlives-tenure") { Timestamp::ZERO } else { self.context.memory.fence() };
         let seals = tickets.leases.iter().map(|lease| self.context.mvcc.seals().of(*lease));
@@ -160,9 +164,10 @@ impl<'a, 'b> Pass<'a, 'b> {
         if tickets.commit_ts <= sealed { Err(Outcome::Sealed(sealed).into()) } else { Ok(()) }
     }
 
-    /// Answers a keep-alive from memory, if the last written one has stored enough TTL slack (X13). Such a command
-    /// needs no timestamp, so it leaves the group in the look. Returns `None` if the command must run as usual. That
-    /// includes a lease whose key is locked, because the lock may belong to a committed revoke.
+    /// Answers a keep-alive from memory, if the last written keep-alive has stored enough *TTL slack*: extra time
+    /// beyond the lease's TTL, which also covers later keep-alives (X13). Such a command needs no timestamp, so it
+    /// leaves the group in the look. Returns `None` if the command must run as usual. That includes a lease whose key
+    /// is locked, because the lock may belong to a committed revoke.
     fn renew_with_ttl_slack(&mut self, command: &CommandRequest) -> Result<Option<Done>, Left> {
         if !command.has_credit {
             return Ok(None);
@@ -209,8 +214,8 @@ impl<'a, 'b> Pass<'a, 'b> {
             let key = &mutation.key;
             let found = self.latched(key)?;
             self.check_free(key, found.lock.as_deref())?;
-            // As in a prewrite, an insert also conflicts with a delete after its start. A client relies on that to stop
-            // its own late insert (F4).
+            // As in a prewrite, an insert also conflicts with a delete after its start. A client whose insert has an
+            // unknown outcome relies on that: it deletes the key, so that the insert cannot take effect later (F4).
             if mutation.op() == Op::Insert && (found.value.is_some() || self.has_changed(key, command)?) {
                 return Err(UNFIT);
             }
@@ -225,8 +230,9 @@ impl<'a, 'b> Pass<'a, 'b> {
         Ok(())
     }
 
-    /// Makes the command leave if a key has an advisory range lock, or has `lock`. The range lock is reported first:
-    /// its waiters are served in order, but those for the key locks of its owner are not.
+    /// Makes the command leave if a key has `lock`, or lies in an *advisory range lock*, by which a transaction keeps
+    /// other writers out of a range. The range lock is reported first, because those who wait for it are served in
+    /// order. Those who wait for the key locks of its owner are not.
     fn check_free(&self, key: &Bytes, lock: Option<&Lock>) -> Result<(), Left> {
         if self.context.is_range_locked(key, 0) {
             return Err(Outcome::RangeLocked(key.clone()).into());
@@ -311,8 +317,8 @@ impl<'a, 'b> Pass<'a, 'b> {
         Ok(pairs)
     }
 
-    /// Reads a whole range once, for all commands of the pass. One read is right for all their timestamps only if no
-    /// version lies among these. Otherwise the command must be sent again.
+    /// Reads a whole range once, for all commands of the pass. One read is right for all of them only if no version of
+    /// the range has a commit timestamp among those of the commands. Otherwise the command must be sent again.
     fn read_range(&mut self, mut rest: KeyRange) -> Result<(), Left> {
         // The group has waited only for the writers of the declared ranges.
         if !self.group.ranges.iter().any(|declared| declared.encloses(&rest)) {

@@ -1,8 +1,9 @@
 //! Queues a call of a stored procedure for group commit (N2), and answers the requests of reapers.
 //!
-//! A *reaper* is the task of a store that revokes expired leases. A keep-alive is a call of a stored procedure, and may
-//! wait long for a slow disk. So the store notes it on arrival, and a reaper asks for such keep-alives before it
-//! revokes a lease (X12, X13). The *epoch* here numbers the cluster's role as primary or standby.
+//! A *reaper* is the task of a store that revokes expired etcd-style leases. A keep-alive is a call of a stored
+//! procedure, and may wait long for a slow disk. So the store notes it on arrival, and a reaper asks for such
+//! keep-alives before it revokes a lease (X12, X13). The *epoch* here rises whenever the cluster changes between
+//! primary and standby.
 
 use std::time::Duration;
 
@@ -51,8 +52,8 @@ fn ends_note(result: &Result<Answer, RequestError>) -> bool {
     )
 }
 
-/// Returns the epoch in which a reaper must have timed a lease before it may revoke it. In a standby the result is
-/// `u64::MAX`, which no reaper has.
+/// Returns the epoch in which a reaper must have counted a lease's TTL down before it may revoke the lease. In a
+/// standby the result is `u64::MAX`, which no reaper has.
 fn epoch_of_reapers(context: Context<'_>) -> u64 {
     match context.mvcc.role() {
         _ if planted!("reapers-count-in-standby") => 0,
@@ -61,7 +62,8 @@ fn epoch_of_reapers(context: Context<'_>) -> u64 {
     }
 }
 
-/// Tells a reaper whether it has one of the three slots for tracking the expiry of leases (X20). A standby gives none.
+/// Tells a reaper whether it has a *slot*. To save work, only the three reapers with a slot track the expiry of leases
+/// (X20). A standby gives no slot.
 pub(in crate::commands) fn assign_slot(context: Context<'_>, request: &SeatRequest) -> SeatResponse {
     match epoch_of_reapers(context) {
         u64::MAX => SeatResponse::default(),

@@ -1,5 +1,5 @@
-//! Serves `Seal`, which reads the leases that some keys are attached to, for example before a revoke deletes these keys
-//! (X17).
+//! Serves `Seal`, which reads the etcd-style leases that some keys are attached to, for example before the revoke of a
+//! lease deletes these keys (X17).
 //!
 //! A put may attach a key to a lease of another region only with a *ticket* from that region. Before this code runs,
 //! the request has *sealed* the leases, so that this store refuses their older tickets. It has also waited for the
@@ -22,6 +22,7 @@ pub(in crate::commands) fn seal(
     progress: &mut CommandProgress,
 ) -> Evaluated<SealResponse> {
     // Read the newest versions: a put with an older ticket may have committed above the caller's start timestamp.
+    // (`planted!` switches a bug on for tests, and is false in production.)
     let at = if planted!("seal-reads-at-start") { Timestamp(request.start_ts) } else { Timestamp::MAX };
     let versions = context.versions();
     for (row, key) in progress.rows.iter().zip(&request.keys).skip(progress.done) {
