@@ -1,9 +1,11 @@
 //! What the code of every request has at hand during an evaluation, and the checks that many requests share.
 //!
 //! A *tenure* is one peer's leadership of a range in one term. Its *sync* gets a timestamp and the safe points from the
-//! TSO. A *task* is work that the store does for a request, because it needs the TSO or another region. The *epoch*
-//! here is not the region's: it numbers the cluster's role (primary or standby), and the replicator that writes to a
-//! standby.
+//! TSO. A *task* is work that the store does for a request, because it needs the TSO or another region.
+//!
+//! A *standby* cluster takes writes only from its *replicator*, which copies them from the primary cluster. The *epoch*
+//! here is not the region's. It changes with the cluster's role (primary or standby) and with each new replicator, and
+//! so fences the earlier writers.
 
 use std::time::Duration;
 
@@ -91,7 +93,7 @@ impl<'a> Context<'a> {
     /// Checks that GC has removed no version that a read at `at` needs (T18). `is_kept` says that all keys of the read
     /// are etcd's keys, whose versions stay until etcd's compaction (E15).
     pub(crate) fn check_read(self, at: Timestamp, is_kept: bool) -> Result<(), Stop> {
-        // A later slice of a long read has passed this check already, on the same snapshot.
+        // A long read is evaluated in several pieces on one snapshot. Its first piece has passed this check already.
         if !at.is_finite() || self.turn.is_long() {
             return Ok(());
         }
@@ -117,8 +119,11 @@ impl<'a> Context<'a> {
         if self.mvcc.role().epoch() >= epoch { Ok(()) } else { Err(self.sync_again()) }
     }
 
-    /// Checks that the cluster's role lets a request write. A primary takes the epoch 0, which all clients send. A
-    /// standby takes only the epoch of its present replicator (M8). Call this under the latches, after the sync.
+    /// Checks that the cluster's role lets a request write. A primary cluster accepts the epoch 0, which all clients
+    /// send. A standby accepts only the epoch of its present replicator (M8).
+    ///
+    /// Call this after the sync, which also fetches the role. Call it under the latches: the owner of a new epoch waits
+    /// for the holders of latches, so each earlier writer is either refused here or waited for.
     #[inline]
     pub(crate) fn check_writer(self, epoch: u64) -> Result<(), Stop> {
         assert!(self.memory.is_synced(), "a write is checked against a role that the tenure has not synced (T10, M8)");
@@ -137,8 +142,9 @@ impl<'a> Context<'a> {
         Err(abort("another replicator or a change of the role has ended the epoch of this replicator").into())
     }
 
-    /// Returns whether another owner's advisory range lock forbids a new write of this plain key (A2). The caller must
-    /// hold the key's latch.
+    /// Returns whether another owner's advisory range lock forbids a new write of this key, which is not encoded (A2).
+    /// The caller must hold the key's latch: a new range lock waits for the holders of latches, so each write is either
+    /// refused here or waited for.
     pub(crate) fn is_range_locked(self, key: &[u8], owner: u64) -> bool {
         self.memory.range_locks.refuses(key, owner, self.turn.now())
     }
@@ -175,7 +181,7 @@ impl<'a> Context<'a> {
         (Responder::new(deliver), receiver)
     }
 
-    /// Has the store's resolver end a transaction at its primary key, and returns the outcome (T14). Returns
+    /// Queues a task that ends a transaction at its primary key, and returns the transaction's outcome (T14). Returns
     /// `Stop::Task` until the outcome has come. `asked` keeps the open task between two evaluations.
     pub(crate) fn resolved(
         self,

@@ -89,8 +89,8 @@ pub fn turn_into_conflict(error: &mut KeyError) {
     }
 }
 
-/// Returns the error for a write that an advisory range lock refuses. Clients see a write conflict with the transaction
-/// 0 (A2).
+/// Returns the error for a write into a key range that another client has reserved with an advisory range lock. Clients
+/// see a write conflict with a transaction whose start timestamp is 0 (A2).
 pub(crate) fn range_locked(key: &Bytes, primary: &Bytes, start_ts: Timestamp) -> KeyError {
     let write = ConflictingWrite { start_ts: Timestamp::ZERO, commit_ts: Timestamp::ZERO };
     conflict(key, primary, start_ts, write, Reason::Optimistic)

@@ -3,8 +3,9 @@
 //!
 //! A range is *closed* at a timestamp when each write that commits at or below it is present, as a version or as a
 //! lock. The resolved ts is the closed timestamp, lowered by the locks that may still commit at or below it. Such a
-//! lock is a *holder*. A watch *pushes* a long transaction: it raises the `min_commit_ts` of the primary lock, and
-//! names the new value in its requests, so that it counts for the secondary locks too.
+//! lock is a *holder*. A watch *pushes* a long transaction: it raises the `min_commit_ts` of the primary lock. The
+//! secondary locks keep their old value, so the watch names the new one in its requests, and it then counts for them
+//! too.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -28,8 +29,8 @@ pub const MAX_PUSHED: usize = 4096;
 pub const MAX_PAGE_BYTES: usize = 4 << 20;
 
 /// Returns the highest resolved ts that a lock allows: the largest timestamp at which it cannot commit (W4). Returns
-/// `None` for a lock without a put or a delete, because any data must still pass a prewrite, which commits above the
-/// closed timestamp. `pushed` is sorted by the start timestamps.
+/// `None` for a lock without a put or a delete, such as a pessimistic one. Its transaction can change the key only with
+/// a later prewrite, which commits above the closed timestamp. `pushed` is sorted by the start timestamps.
 pub(crate) fn holds_at(lock: &Lock, pushed: &[Pushed]) -> Option<Timestamp> {
     let from = pushed.partition_point(|pushed| pushed.start_ts < lock.start_ts.0);
     let mut of_start = pushed[from..].iter().take_while(|pushed| pushed.start_ts == lock.start_ts.0);
@@ -37,6 +38,7 @@ pub(crate) fn holds_at(lock: &Lock, pushed: &[Pushed]) -> Option<Timestamp> {
     let min_commit_ts = lock.min_commit_ts.0.max(found.map_or(0, |pushed| pushed.min_commit_ts));
     planted!("push-lasts-for-ever", min_commit_ts = found.map_or(min_commit_ts, |_| u64::MAX));
     let holds = lock.kind.is_data();
+    // The `planted!` lines are deliberate bugs for tests, and are off in production.
     planted!("lock-holds-nothing", holds = false);
     planted!("pessimistic-lock-holds", holds = true);
     holds.then(|| lock.start_ts.max(Timestamp(min_commit_ts.saturating_sub(1))))

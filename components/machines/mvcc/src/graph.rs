@@ -12,8 +12,8 @@ use types::Instant;
 
 /// The longest time that a request waits for a lock. An edge expires after the same time.
 pub(crate) const LONGEST_WAIT: Duration = Duration::from_secs(1);
-/// The most edges in the graph. A further wait is not noted. If it is part of a deadlock, that is found when the client
-/// repeats its request.
+/// The most edges in the graph. A further wait is not noted. If that wait is part of a deadlock, the deadlock is found
+/// later, when the client repeats its lock request.
 const MAX_EDGES: usize = 64 << 10;
 
 /// The start timestamps of the waiter and of the lock's holder, and the hash of the key.

@@ -63,7 +63,8 @@ pub fn encode_range(start: &[u8], end: &[u8]) -> KeyRange {
     KeyRange { start: encode(start), end: if end.is_empty() { Bytes::new() } else { encode(end) } }
 }
 
-/// Returns the smallest range with all rows that a call of a stored procedure names, or `None` if it names none.
+/// Returns the smallest range with all rows that a call of a stored procedure names, or `None` if it names none. A
+/// stored procedure is a small transaction that runs at the region's leader.
 pub fn span(command: &CommandRequest) -> Option<KeyRange> {
     let start = command.keys.iter().chain(command.ranges.iter().map(|range| &range.start_key)).min()?;
     let ends = command.ranges.iter().map(|range| range.end_key.clone());

@@ -18,8 +18,8 @@
 //! - The *oracle* is the timestamp oracle (TSO). A *sync* is a tenure's request for a timestamp and the safe points.
 //! - A request first *declares* its rows. The store then takes latches or waits for writers, takes a snapshot, and lets
 //!   this crate *evaluate* the request. A long read is evaluated in several *slices* on one snapshot.
-//! - A *command* is the code for one kind of request. But the request `Command` is a call of a stored procedure, and a
-//!   *group* is a group commit of such calls.
+//! - A *command* is the code for one kind of request. But the request `Command` is a call of a *stored procedure*: a
+//!   small built-in transaction that runs at the leader. A *group* is a group commit of such calls.
 //!
 //! Comments cite the rules of these pages in `docs/internals/design`:
 //! - `transactions.md`: reads, commits and locks (T9 to T16, T25). `locks.md`: locks in memory (T28 to T31).

@@ -1,7 +1,8 @@
 //! The size limits of requests, and the checks that need no data. A request that fails them gets an error that names
 //! the limit, and that clients do not retry.
 //!
-//! A *command* here is a call of a stored procedure, and a *group* is a group commit of such calls.
+//! A *command* here is a call of a stored procedure: a small built-in transaction that runs at the region's leader. A
+//! *group* is a group commit of such calls, in one raft entry.
 
 use bytes::Bytes;
 use proto::kvrpcpb::{Mutation, Op, PessimisticLockWakeUpMode};
@@ -43,7 +44,8 @@ pub fn command_bytes(command: &CommandRequest) -> usize {
     prost::Message::encoded_len(command)
 }
 
-/// Returns whether a command is valid and small enough for a group. If it is not, its caller must run a transaction.
+/// Returns whether a command is valid and small enough for a group. If it is not, its caller must do the same work in
+/// an ordinary transaction.
 pub fn fits_group(command: &CommandRequest) -> bool {
     Timestamp(command.start_ts).is_finite()
         && command_bytes(command) <= MAX_COMMAND_BYTES

@@ -71,8 +71,8 @@ impl Budget {
 pub(crate) struct LockedRow {
     /// The lock, encoded.
     pub(crate) lock: Bytes,
-    /// No version or rollback of the row lies above this timestamp, so a commit at or above it need not read the row
-    /// (T29). It is `MAX` if that is unknown.
+    /// No version or rollback record of the row lies above this timestamp. A commit must correct the records above its
+    /// own timestamp, so a commit at or above this one need not read the row (T29). It is `MAX` if that is unknown.
     pub(crate) newest: Timestamp,
 }
 

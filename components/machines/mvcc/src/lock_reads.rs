@@ -17,7 +17,8 @@ use crate::record::Lock;
 use crate::versions::History;
 
 impl<'a> Context<'a> {
-    /// Returns the lock of a row. The request must have declared the row, as one that it reads or latches.
+    /// Returns the lock of a row. The request must have declared the row, as one that it reads or latches. For other
+    /// rows, a reader has copied nothing from the table, and a writer holds no latch.
     pub(crate) fn lock(self, row: &[u8]) -> Result<Option<Lock>, ReadError> {
         let known = match &self.view.copied {
             None => self.memory.locks.lock(row),
@@ -67,8 +68,8 @@ impl<'a> Context<'a> {
         self.view.newest(row) > timestamp && self.memory.locks.newest(row) > timestamp
     }
 
-    /// Reads stored locks from the snapshot into the index. Returns `true` if the load has ended, and `false` if this
-    /// slice of the work is used up and another one must follow.
+    /// Reads stored locks from the snapshot into the index. Returns `true` if the load has ended. Returns `false` if
+    /// this evaluation has read as much as it may, so that the caller must call again.
     pub(crate) fn load_index(self, load: &mut Load) -> Result<bool, ReadError> {
         let mut cursor = self.versions().cursor(ColumnFamily::Lock, load.rest.clone())?;
         cursor.seek_to_first()?;
@@ -117,7 +118,8 @@ impl RangeLocks<'_> {
             return Ok(self.next_stored.take());
         };
         match &self.next_stored {
-            // The lock was unstored at the copy, and was stored before the snapshot. The stored one is newer.
+            // The lock was unstored when the reader copied it from the table, and was stored before the snapshot. The
+            // stored one is newer.
             Some((stored, _)) if stored == row => self.unstored = rest,
             Some((stored, _)) if (stored < row) != self.is_reverse => {}
             _ => {

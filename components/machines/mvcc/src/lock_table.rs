@@ -9,7 +9,7 @@
 //! Requests build their batches as if all locks were stored. [`LockTable::announce`] sees each batch before its
 //! proposal, and [`LockTable::settle`] after its apply. Both run under the latches of the batch's rows.
 //!
-//! Invariants, for a row whose latch is free or whose holder has not proposed yet:
+//! Invariants, for each row whose latch is free, or is held by a request that has not proposed its batch yet:
 //! - An entry of the index equals the stored lock. While the index is complete, a row without an entry has no stored
 //!   lock.
 //! - A row with an unstored lock has no stored one. So a lost lock uncovers no older lock.
@@ -256,8 +256,9 @@ impl Table {
         self.unstored.get(row).or_else(|| self.stored.get(row))
     }
 
-    /// Returns the changes of locks in a batch. Also raises `newest` for the rows that get a version or a rollback.
-    /// That happens before the apply, because a value that is too high only costs a read (T29).
+    /// Returns the changes of locks in a batch. For each locked row that gets a version or a rollback, it also raises
+    /// `LockedRow::newest`, the upper bound for the timestamps of the row's records. That may happen before the apply,
+    /// because a bound that is too high only costs the row's commit a read (T29).
     fn changes(&mut self, batch: &WriteBatch, newest: impl Fn(&[u8]) -> Timestamp) -> Vec<Change> {
         let mut newest_record = Timestamp::ZERO;
         for mutation in &batch.mutations {

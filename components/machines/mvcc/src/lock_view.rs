@@ -19,8 +19,8 @@ pub(crate) struct LockView {
     newest: RefCell<BTreeMap<Bytes, Timestamp>>,
 }
 
-/// What a reader has copied from the table before its snapshot. After the snapshot it would be too late: a commit may
-/// remove a lock from the table that the snapshot still has in place of the new version.
+/// What a reader has copied from the table before its snapshot. A copy after the snapshot would be too late. A commit
+/// could remove a lock from the table in between, and the reader would see neither that lock nor the new version.
 pub(crate) struct Copied {
     /// The reader's rows that had a stored lock, sorted. `None` means that any row may have one.
     pub(crate) stored: Option<Vec<Bytes>>,

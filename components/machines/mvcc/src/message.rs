@@ -5,8 +5,10 @@
 //! layer reads only `isolation_level`, `resolved_locks`, `resolved_primaries`, `committed_locks`, `replica_read`,
 //! `stale_read`, `request_source` and `resource_group_tag`. The layer never sets `region_error`.
 //!
-//! Some requests serve etcd's leases. A *reaper* is the task of a store that revokes expired leases. A *ticket* is a
-//! record that allows a key in another region to be attached to a lease.
+//! Some requests serve etcd's leases. A *reaper* is the task of a store that revokes expired leases. A *ticket* is an
+//! entry in a lease's list of keys, which allows a key in another region to be attached to the lease.
+//!
+//! A *stored procedure* is a small built-in transaction that runs at the region's leader, such as etcd's Txn.
 
 use bytes::Bytes;
 use layer::{Wire, WireError};
@@ -133,7 +135,8 @@ messages! {
     25 Group(txn::GroupRequest) -> txn::GroupResponse;
     /// Finds out whether a `Command` whose answer was lost has committed, and keeps it from running later (N5).
     26 Retire(txn::RetireRequest) -> txn::RetireResponse;
-    /// Asks how long a lease still lives by the keep-alives that the leader has received, but not written (X12).
+    /// Asks how long a lease still lives, counted from the last keep-alive that the leader has received but not written
+    /// (X12).
     27 Renewal(txn::RenewalRequest) -> txn::RenewalResponse;
     /// Invalidates the older tickets of some leases, and reads which lease each of some keys is attached to (X17).
     28 Seal(txn::SealRequest) -> txn::SealResponse;

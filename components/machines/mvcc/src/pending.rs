@@ -2,8 +2,8 @@
 //!
 //! With async commit and 1PC, the leader computes the commit timestamp before the write is applied. If a prewrite
 //! computes 90, a watch must not get the resolved ts 100 before that write is visible. Two things prevent this:
-//! - The *floor* is the largest timestamp at which the store has *closed* any range for a watch. Each later prewrite
-//!   commits above the floor.
+//! - The *floor* is the largest timestamp at which the store has *closed* any range for a watch. To close a range is to
+//!   promise that each later prewrite commits above that timestamp.
 //! - The *pending set* has the prewrites that have computed a commit timestamp, and are not applied yet. They hold the
 //!   resolved ts back. A group commit enters the set too.
 //!
@@ -54,7 +54,8 @@ pub(crate) struct Prewrite {
 }
 
 /// Keeps a prewrite in the set. Drop it only when apply has shown the batch to the watches, when the batch is certain
-/// to fail, or when the leader has stopped serving the range (W5).
+/// to fail, or when the leader has stopped serving the range (W5). After an earlier drop, the resolved ts could pass
+/// the prewrite's commit.
 pub(crate) struct PendingGuard {
     shard: Arc<Shard>,
     slot: usize,
@@ -103,7 +104,8 @@ impl Pending {
         }
     }
 
-    /// Returns the largest commit timestamp that the store has computed. It may lie slightly ahead of the TSO (T11).
+    /// Returns the largest commit timestamp that the store has computed. It may lie slightly ahead of the TSO, because
+    /// a read with a timestamp in the near future raises max_ts (T11).
     pub(crate) fn highest(&self) -> Timestamp {
         self.shards.iter().map(|shard| shard.0.lock().highest).max().unwrap_or_default()
     }

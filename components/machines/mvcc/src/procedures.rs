@@ -1,7 +1,8 @@
 //! The interface through which a group commit runs stored procedures (N1). This crate defines no procedure.
 //!
-//! A *command* is one call of a procedure. A *group* is a batch of commands that share one raft entry. The leader may
-//! run all commands of a group several times, and each time is a *pass*.
+//! A *stored procedure* is a small built-in transaction that runs at the region's leader, such as etcd's Txn. A
+//! *command* is one call of a procedure. A *group* is a batch of commands that share one raft entry. The leader may run
+//! all commands of a group several times, and each time is a *pass*.
 
 use bytes::Bytes;
 use proto::kvrpcpb::Mutation;

@@ -28,7 +28,8 @@ impl RangeDeletes {
             self.deletes.pop_front();
         }
         let range = KeyRange::new(Bytes::copy_from_slice(&range.start), Bytes::copy_from_slice(&range.end));
-        // A new leader that has served no read yet may not have seen the backup's timestamp in its max_ts.
+        // Note the delete as later than each backup that has scanned here. max_ts alone is not enough: at a new leader
+        // that has served no read yet, it may lie below the backup's timestamp.
         self.deletes.push_back((range, max_ts.max(self.newest_backup)));
     }
 

@@ -3,9 +3,9 @@
 //! A transaction that keeps losing conflicts locks its key ranges, and the leader then refuses the new writes of others
 //! there. The locks only prevent starvation. Each commit is still validated, so a lock may be lost at any time.
 //!
-//! An *owner* is the number under which a client holds a lock. A lock waits behind the earlier locks that it overlaps,
-//! and then it *stands*: it is granted. To *lift* a lock is to release it. A *shared* lock refuses no write, and only
-//! makes later exclusive locks wait.
+//! In this file, a *lock* is always such a range lock. An *owner* is the number under which a client holds a lock. A
+//! lock waits behind the earlier locks that it overlaps, and then it *stands*: it is granted. To *lift* a lock is to
+//! release it. A *shared* lock refuses no write, and only makes later exclusive locks wait.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -136,7 +136,9 @@ impl RangeLocks {
         woken.iter().chain(&own).for_each(Waker::wake);
     }
 
-    /// Returns whether the lock of another owner forbids a new write of a plain key. Call this under the key's latch.
+    /// Returns whether the lock of another owner forbids a new write of a key, which is not encoded. Call this under
+    /// the key's latch: a new owner waits for the holders of latches, so each write is either refused here or waited
+    /// for.
     pub(crate) fn refuses(&self, key: &[u8], owner: u64, now: Instant) -> bool {
         let mut locks = self.locks.lock();
         locks.retain(|lock| lock.lives(now));

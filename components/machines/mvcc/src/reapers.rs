@@ -1,7 +1,8 @@
 //! How a region leader shares out the work of the *reapers*. Each store runs one such task, which revokes expired
-//! leases. Only the three reapers with a *reaper slot* (`seat` in messages) watch the leases' TTL records and track
-//! expiry (X20). And only one reaper at a time has the *turn* to revoke a certain lease (X21). Each key prefix with
-//! leases has its own slots.
+//! leases. These are the leases of clients, as in etcd, and each has a *TTL record*: a key that stores its time to
+//! live. Only the three reapers with a *reaper slot* (`seat` in messages) watch the TTL records and track expiry (X20).
+//! And only one reaper at a time has the *turn* to revoke a certain lease (X21). Each key prefix with leases has its
+//! own slots.
 //!
 //! Slots and turns only save work, and are kept only in memory. When the leader changes or a bound is reached, more
 //! reapers work. That is safe, because a revoke is a transaction that checks the TTL record again (X10).
@@ -71,8 +72,8 @@ impl Notes {
 
 impl Reapers {
     /// Answers a request for a slot. The reaper at the leader's own store gets the first slot, because its revokes need
-    /// the fewest messages. The other slots go to the reapers that have held one longest, because a new holder gives
-    /// each lease its stored time again (X11).
+    /// the fewest messages. The other slots go to the reapers that have held one longest. A new holder counts the
+    /// stored time of each lease from the beginning, so each change of a holder can delay an expiry (X11).
     pub(crate) fn assign_slot(&self, request: &SeatRequest, now: Instant) -> SeatResponse {
         let SeatRequest { reaper, is_at_leader, leases, counted_ms, .. } = *request;
         let mut notes = self.0.lock();

@@ -2,7 +2,8 @@
 //!
 //! A slow or full disk can delay a keep-alive beyond its lease's time to live. So the task that revokes expired leases
 //! first asks the leader when the last keep-alive arrived. An entry here only delays a revoke, so it may be lost. A
-//! lease is identified by the key of its TTL record.
+//! lease is identified by the key of its *TTL record*, which stores its time to live. An application's leases all lie
+//! under one key prefix.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -47,7 +48,7 @@ impl Renewals {
         }
     }
 
-    /// Returns how long a lease still lives by its last unwritten keep-alive, or zero if there is none.
+    /// Returns how long a lease still lives, counted from its last unwritten keep-alive, or zero if there is none.
     pub(crate) fn left(&self, record: Name, ttl: Duration, now: Instant) -> Duration {
         let Some(arrival) = self.0.lock().get(&record).copied() else { return Duration::ZERO };
         let left = ttl.saturating_sub(now.since(arrival));

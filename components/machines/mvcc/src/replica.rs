@@ -27,8 +27,8 @@ pub(crate) struct Replica {
     /// The timestamp at which the leader's data are closed. After a catch-up that begins now, the follower's data are
     /// closed at it too.
     closed_at_leader: Arc<Rising>,
-    /// The store's safe points cover each count of sweeps *below* this one. It begins at zero, so even the first read
-    /// must request the safe points: the data may have arrived with sweeps in them.
+    /// The smallest count of sweeps that the store's safe points do not cover. It begins at zero, so even the first
+    /// read must request the safe points: GC may have run on the data before they arrived at this follower.
     uncovered_sweeps: Arc<Rising>,
 }
 

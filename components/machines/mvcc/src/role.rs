@@ -2,7 +2,7 @@
 //!
 //! A standby takes writes only from its replicator, which copies them from the primary. The *epoch* is a timestamp that
 //! changes with the role and with each new replicator, and so fences the earlier writers. The role comes from the
-//! coordinator together with the safe points.
+//! coordinator (the counterpart of PD) together with the safe points.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

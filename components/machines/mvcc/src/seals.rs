@@ -1,10 +1,11 @@
-//! *Seals*, which keep a leased put of the etcd port from landing after its lease's revoke (X17). This file also reads
-//! the lease from a value of that port.
+//! *Seals*, which keep a put with a lease from being applied after that lease's revoke (X17). Such puts come from the
+//! *etcd port*, which serves etcd's API. This file also reads the lease from a stored value of that port.
 //!
 //! If a key lies in another region than the records of its lease, the put has two steps. The first adds a *ticket* for
 //! the key to the lease's list of keys, and the second writes the key. A revoke or a cleanup may delete the ticket
-//! between the two steps. So it first raises the lease's seal, a timestamp in the memory of the key's leader. That
-//! store then refuses each put whose ticket was committed at or below the seal.
+//! between the two steps, and the key would then outlive its lease. So the revoke or cleanup first raises the lease's
+//! seal, a timestamp in the memory of the store that leads the key. That store then refuses each put whose ticket was
+//! committed at or below the seal.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};

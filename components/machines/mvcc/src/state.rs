@@ -94,8 +94,8 @@ impl Mvcc {
         self.0.txn_safe_point.fetch_max(points.txn.0, Ordering::SeqCst);
         self.0.history_point.fetch_max(points.oldest_kept().0, Ordering::SeqCst);
         self.0.gc_safe_point.fetch_max(safe_points.gc.0, Ordering::SeqCst);
-        // Learn the role last. The promotion of a standby raises the safe points, and no older transaction may write
-        // once the store accepts writes.
+        // Learn the role last. The promotion of a standby cluster to a primary raises the safe points, to shut older
+        // transactions out. So they must be raised before the new role lets clients write.
         self.0.role.learn(&points);
     }
 
@@ -117,8 +117,9 @@ impl Mvcc {
         Some(Timestamp(self.0.oldest_used.swap(u64::MAX, Ordering::Relaxed))).filter(|oldest| oldest.is_finite())
     }
 
-    /// Returns whether each range delete at this store leaves delete versions, so that watches show it (W16). The
-    /// default is `true`, because only a server accepts the range deletes that leave none.
+    /// Returns whether each range delete at this store writes a delete version for each key, so that watches see it
+    /// (W16). The default is `true`, because the other kind of range delete, which removes all versions, is accepted
+    /// only by a server, and not by an embedded store.
     pub fn keeps_range_deletes(&self) -> bool {
         self.0.keeps_range_deletes.load(Ordering::Relaxed)
     }
@@ -128,7 +129,8 @@ impl Mvcc {
         self.0.keeps_range_deletes.store(keeps, Ordering::Relaxed);
     }
 
-    /// Gives the layer the stored procedures that a `Command` can call. Only the first call counts.
+    /// Gives the layer its stored procedures: the small built-in transactions that a `Command` request runs at the
+    /// leader. Only the first call counts.
     pub fn set_procedures(&self, procedures: Procedures) {
         self.0.procedures.get_or_init(|| procedures);
     }
@@ -168,8 +170,8 @@ impl Mvcc {
 
     pub(crate) fn note_used(&self, timestamp: Timestamp) {
         // Most reads are newer than the oldest one, and so need not write to the shared atomic.
-        // A read below the txn safe point is one of etcd's history. It does not count, because a service safe point at
-        // such an old timestamp would stop all GC (E15).
+        // A read below the txn safe point reads etcd's history. It does not count, because the store would hold the GC
+        // safe point back at that old timestamp, which would stop all GC (E15).
         if timestamp.0 < self.0.oldest_used.load(Ordering::Relaxed) && timestamp >= self.safe_points().txn {
             self.0.oldest_used.fetch_min(timestamp.0, Ordering::Relaxed);
         }

@@ -1,8 +1,9 @@
 //! Work that needs the timestamp oracle (TSO) or another region. This crate does no IO, so a request queues a task and
 //! waits, and the store runs the task.
 //!
-//! A *command* is a call of a stored procedure, and a *group* is a group commit of such calls. The *resolver* is the
-//! store's own code for ending a transaction at its primary key.
+//! A *command* is a call of a stored procedure: a small built-in transaction that runs at the region's leader. A
+//! *group* is a group commit of such calls. The *resolver* is the store's own code for ending a transaction at its
+//! primary key.
 
 use std::fmt;
 use std::time::Duration;

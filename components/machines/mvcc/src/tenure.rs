@@ -31,13 +31,14 @@ pub struct Memory {
     pub(crate) range: KeyRange,
     pub(crate) locks: LockTable,
     pub(crate) range_locks: RangeLocks,
-    /// The leases whose keep-alives this leader answers from memory.
+    /// The leases of etcd's clients whose keep-alives this leader answers from memory.
     pub(crate) ttl_slacks: TtlSlacks,
     /// Which stores track the expiry of leases, and which of them revokes a lease.
     pub(crate) reapers: Reapers,
     pub(crate) waiters: Waiters,
     pub(crate) graph: Mutex<Graph>,
-    /// The caches for scans: ranges without a live key (*gaps*), and cached counts of keys.
+    /// The caches for scans: ranges without a live key (*gaps*), and the numbers of keys in ranges that were counted
+    /// before.
     pub(crate) gaps: Arc<Gaps>,
     /// The state for follower reads. A leader has `None`.
     pub(crate) replica: Option<Replica>,
@@ -49,8 +50,8 @@ struct Reads {
     max_ts: AtomicU64,
     /// The timestamp of the last sync. Unlike max_ts, it cannot lie ahead of the TSO (T11).
     given: AtomicU64,
-    /// A call of a stored procedure runs only if its start timestamp lies above this one. That stops the late copy of a
-    /// call whose caller has given it up (N5).
+    /// A call of a stored procedure (a small transaction that runs at the leader) runs only if its start timestamp lies
+    /// above this one. A caller that gets no answer raises the fence, so that its call cannot run later (N5).
     fence: AtomicU64,
     /// Whether max_ts covers the reads of earlier tenures.
     is_synced: AtomicBool,
@@ -64,9 +65,12 @@ impl Memory {
     }
 
     /// Returns the memory of a follower. No write passes through it, so it keeps no locks and no caches for scans. It
-    /// counts as synced, because a follower gets its closed timestamp and its safe points in other ways (V10, V11).
+    /// counts as synced, because a follower has its leader raise max_ts, and requests the safe points itself (V10,
+    /// V11).
     pub(crate) fn of_replica() -> Self {
         let reads = Arc::new(Reads { is_synced: true.into(), ..Reads::default() });
+        // These two bounds turn both caches off. The `planted!` lines are deliberate bugs for tests, and are off in
+        // production.
         let min_rows = u64::MAX;
         planted!("replica-keeps-gaps", min_rows = 1);
         let cached_count_keys = 0;
@@ -118,8 +122,8 @@ impl Memory {
         self.reads.is_synced.load(Ordering::SeqCst)
     }
 
-    /// Starts a sync, unless one is in flight. The waker is called after a success. After a failure it is not, so the
-    /// request retries only after its pause.
+    /// Starts a sync, unless one is in flight. The waker is called only after a success. After a failure, the request
+    /// sleeps until its own timer ends, so that it does not ask the TSO in a tight loop.
     pub(crate) fn sync(&self, mvcc: &Mvcc, waker: Waker) {
         let mut asking = self.reads.asking.lock();
         if let Some(wakers) = &mut *asking {

@@ -1,9 +1,10 @@
 //! Lease keep-alives that a region leader answers from memory (X13).
 //!
-//! A written keep-alive stores the lease's time to live (TTL) plus 60 s of *TTL slack* in the
-//! lease's TTL record. For the next 50 s the slack is *open*: the leader answers further keep-alives without a write,
-//! and only keeps a *note* of the last one. If the leader dies with its notes, the stored time still covers them, so no
-//! lease ends early.
+//! These are the leases of etcd's clients. Each has a *TTL record*: a key that stores its time to live (TTL).
+//!
+//! A written keep-alive stores the TTL plus 60 s of *TTL slack* in that record. For the next 50 s the slack is *open*:
+//! the leader answers further keep-alives without a write, and only keeps a *note* of the last one. If the leader dies
+//! with its notes, the stored time still covers these keep-alives, so no lease ends early.
 //!
 //! A *reaper*, a task that revokes expired leases, asks the leader about these notes before a revoke. The notes belong
 //! to one *tenure*: the leadership of one range in one term.
@@ -61,8 +62,8 @@ impl TtlSlacks {
     }
 
     /// Opens the slack of a keep-alive that will be written at `version`. `answer` is that keep-alive's answer: the TTL
-    /// in milliseconds. Call this before the write. A reaper counts from the moment at which it sees the new version,
-    /// so the leader's 50 s must begin earlier.
+    /// in milliseconds. Call this before the write. A reaper counts the stored time from the moment at which it sees
+    /// the new version. The leader's 50 s must begin no later, or the slack might not cover the last keep-alives.
     pub(crate) fn open(&self, key: &Bytes, version: Timestamp, answer: &Bytes, now: Instant) {
         let Ok(ttl_ms) = answer[..].try_into().map(u64::from_be_bytes) else { return };
         let Notes { by_key, next_sweep } = &mut *self.notes.lock();
@@ -88,8 +89,8 @@ impl TtlSlacks {
         Some(copied(note.ttl_ms.to_be_bytes()))
     }
 
-    /// Returns how long a lease still lives by its last noted keep-alive. An answer of zero closes the slack, because a
-    /// revoke may follow, and only a written keep-alive conflicts with that revoke.
+    /// Returns how long a lease still lives, counted from its last noted keep-alive. An answer of zero closes the
+    /// slack, because a revoke may follow, and only a written keep-alive conflicts with that revoke.
     pub(crate) fn left(&self, key: &[u8], ttl: Duration, now: Instant) -> Duration {
         let mut notes = self.notes.lock();
         let Some(note) = notes.by_key.get_mut(key) else { return Duration::ZERO };

@@ -185,8 +185,8 @@ impl<'a> Versions<'a> {
         self.open_row(self.options(KeyRange { start, end }))
     }
 
-    /// Like `row_cursor`, but passes any number of tombstones. This is for a writer whose batch is half built, and
-    /// which therefore cannot go on in another slice.
+    /// Like `row_cursor`, but passes any number of tombstones (`max_dead: 0` means no limit). This is for a writer
+    /// whose batch is half built, and which therefore cannot go on in another slice.
     fn writer_cursor(self, start: Bytes, end: Bytes) -> Result<Cursor<'a>, ReadError> {
         self.open_row(IterRange { max_dead: 0, ..self.options(KeyRange { start, end }) })
     }

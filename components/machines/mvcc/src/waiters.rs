@@ -18,8 +18,8 @@ use types::Instant;
 const HEAD_START: Duration = Duration::from_millis(20);
 
 /// This many waiters are woken together, one `HEAD_START` after the oldest one. Each further waiter comes another
-/// `HEAD_START` later. Only one request gets the lock, and the retries of all others would queue at the row's latch,
-/// ahead of the winner's commit.
+/// `HEAD_START` later. The reason is that only one request gets the lock. If all were woken at once, the retries of the
+/// losers would queue at the row's latch, ahead of the winner's commit.
 const WOKEN_TOGETHER: u32 = 16;
 
 /// The sort key of a waiter: its row, its start timestamp, and a number that tells requests of one transaction apart.

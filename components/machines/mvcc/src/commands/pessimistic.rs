@@ -51,12 +51,14 @@ fn is_forced(request: &PessimisticLockRequest) -> bool {
     request.wake_up_mode() == PessimisticLockWakeUpMode::WakeUpModeForceLock
 }
 
-/// Returns whether the request's locks may stay in memory, where a change of leader loses them (T31).
+/// Returns whether the request's locks may stay in the leader's memory, without a raft write. A change of leader loses
+/// such locks (T31).
 ///
-/// That is safe if the prewrite notices each write of another transaction after the loss. It does not notice one if the
-/// transaction has taken the lock again, above that write. client-rust does so: it locks a key again for each write, at
-/// a new timestamp. We recognise it because it sets no `min_commit_ts`, which client-go always sets. A late copy of a
-/// forced request would also take a lost lock again.
+/// The loss is safe if the prewrite notices each write that another transaction has made after the loss. The prewrite
+/// misses such a write if its own transaction has locked the key again, at a timestamp above that write. client-rust
+/// does so: it locks a key again for each write, at a new timestamp. We recognise client-rust because it sets no
+/// `min_commit_ts`, which client-go always sets. A delayed duplicate of a forced request would also take a lost lock
+/// again.
 pub(super) fn survives_loss(request: &PessimisticLockRequest) -> bool {
     let is_ours = request.context.as_ref().is_some_and(|sent| sent.request_source == LOCKS_ONCE_SOURCE);
     (is_ours || request.min_commit_ts != 0) && !is_forced(request)
@@ -128,8 +130,8 @@ pub(super) fn lock(
         context.check_new_lock(start_ts, 0)?;
     }
     if changes.is_full() {
-        // The locks do not fit into one raft entry. After this batch the request is evaluated again, and finds these
-        // locks like a retry would (T25).
+        // The locks do not fit into one raft entry. After this batch is applied, the request is evaluated again. It
+        // then finds the locks of this batch as a retry would, and writes the others (T25).
         return Ok(changes.write(None));
     }
     let mut response = PessimisticLockResponse::default();
@@ -139,8 +141,8 @@ pub(super) fn lock(
     Ok(changes.answer(response))
 }
 
-/// Returns how long a request waits for a lock. The client then repeats the request, which also restores its edge if
-/// the graph was lost.
+/// Returns how long a request waits for a lock. After the timeout the client repeats the request. That also restores
+/// the wait's edge if the graph, which is kept only in memory, was lost.
 fn wait_timeout(request: &PessimisticLockRequest) -> Duration {
     match u64::try_from(request.wait_timeout) {
         Err(_) => Duration::ZERO,
@@ -213,8 +215,9 @@ fn lock_key(
     let for_update_ts = newer.as_ref().map_or(Timestamp(request.for_update_ts), |newer| newer.commit_ts);
     if !is_skipped && held.as_ref().is_none_or(|held| held.for_update_ts < for_update_ts) {
         let (ttl_ms, min_commit_ts) = held.map_or((0, Timestamp::ZERO), |held| (held.ttl_ms, held.min_commit_ts));
-        // The commit must lie above the newer version. A leader may have computed that version's timestamp, so the TSO
-        // may still give the same one to this transaction.
+        // The commit must lie above the newer version. With async commit or one-phase commit, a leader has computed
+        // that version's timestamp. So the TSO may still give the same timestamp to this transaction as its commit
+        // timestamp.
         let above_newer = newer.as_ref().map_or(Timestamp::ZERO, |newer| newer.commit_ts.next());
         let lock = Lock {
             kind: Kind::Pessimistic,

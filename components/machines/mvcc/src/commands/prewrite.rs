@@ -106,12 +106,13 @@ pub(super) fn prewrite(
     }
     let mut commit_ts = prewrite.start_ts.max(prewrite.for_update_ts).next().max(Timestamp(request.min_commit_ts));
     if !free.is_empty() || wanted == CommitMode::OnePhase && prewritten.is_empty() {
-        // Check the safe point only after the search for the transaction's own locks and commit, so that a retry still
-        // succeeds (T18).
+        // Refuse a transaction that is too old for the safe point of GC. Do that only after the search for the
+        // transaction's own locks and commit, so that the retry of a successful prewrite still succeeds (T18).
         context.check_new_lock(prewrite.start_ts, request.epoch)?;
         if newest_version > context.memory.given() {
-            // A write without a conflict check must commit above the newest version. The TSO may not have reached that
-            // version's timestamp yet, and could give a smaller commit timestamp. So wait until it has (T10).
+            // A write without a conflict check must commit above the newest version. But that version lies above
+            // `given`, the timestamp that this leader has last got from the TSO. So the TSO could still give this
+            // transaction a smaller commit timestamp. Ask the TSO again, until it has reached the version (T10).
             return Err(context.sync_again());
         }
         let held = free
@@ -123,8 +124,8 @@ pub(super) fn prewrite(
     let rows = || free.iter().map(|(_, row, _)| *row);
     let mut pending = None;
     if let Some((first, last)) = (wanted != CommitMode::TwoPhase).then(|| rows().min().zip(rows().max())).flatten() {
-        // As a pending write, the prewrite holds back the resolved ts of watches. So it becomes one only now, after all
-        // its reads (W3).
+        // Register the prewrite as *pending*: until it is applied, the resolved ts of watches stays below its commit
+        // timestamp. To keep that delay short, register it only now, after all its reads (W3).
         let (above_floor, guard) =
             context.mvcc.pending().enter(prewrite.start_ts, commit_ts, [first.clone(), last.clone()]);
         commit_ts = above_floor;
@@ -140,8 +141,8 @@ pub(super) fn prewrite(
     let mode = if !is_too_late && prewritten.iter().all(keeps_mode) { wanted } else { CommitMode::TwoPhase };
     let has_value = free.iter().any(|(mutation, ..)| kind(mutation) == Kind::Put);
     let mut changes = Changes::new(context, if has_value { Growth::Grows } else { Growth::Frees });
-    // The client and a resolver must compute the same commit timestamp. A resolver sees only the locks, so the answer
-    // is the largest `min_commit_ts` that they store.
+    // With async commit, the client and anyone who resolves its locks must compute the same commit timestamp. The one
+    // who resolves sees only the locks, so the answer is the largest `min_commit_ts` that they store.
     let largest = prewritten.iter().map(|lock| lock.min_commit_ts).max();
     let answered =
         if free.is_empty() { largest.unwrap_or(commit_ts) } else { largest.unwrap_or_default().max(commit_ts) };
@@ -160,7 +161,8 @@ pub(super) fn prewrite(
         pending = None;
     }
     progress.pending = pending;
-    // After a full batch the request is evaluated again, and finds its own locks like a retry would (T25).
+    // If the raft entry is full, the request gets no answer yet. It is evaluated again after the apply, finds its own
+    // locks as a retry would, and writes the others (T25).
     let answer = (!changes.is_full()).then(|| response(mode, answered));
     Ok(changes.write(answer))
 }
@@ -174,10 +176,12 @@ impl Prewrite<'_> {
         }
     }
 
-    /// Returns the `min_commit_ts` for a lock of a two-phase commit. It is raised above the floor, so that a
-    /// transaction with an old start timestamp does not hold the resolved ts back there (W2). max_ts would be wrong
-    /// here: it may lie ahead of the TSO, which gives the commit timestamp. Zero stays zero, because it means that
-    /// readers cannot push the lock (T24).
+    /// Returns the `min_commit_ts` for a lock of a two-phase commit. It is raised above the floor. Otherwise the lock
+    /// of a transaction with an old start timestamp would hold the resolved ts back at that old timestamp (W2).
+    ///
+    /// Raising it above max_ts would be wrong: max_ts may lie ahead of the TSO, and the lock would then refuse the
+    /// commit timestamp that the TSO gives. Zero stays zero, because it tells readers that they may not raise the
+    /// lock's `min_commit_ts` (T24).
     fn least_second_phase(&self) -> Timestamp {
         match Timestamp(self.request.min_commit_ts) {
             Timestamp::ZERO => Timestamp::ZERO,

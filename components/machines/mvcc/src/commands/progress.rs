@@ -42,7 +42,7 @@ pub struct CommandProgress {
     pub(super) is_primary_first: bool,
     /// Whether the primary key has its rollback, or gets it in the present batch.
     pub(super) is_rolled_back: bool,
-    /// The rows that a search has found so far.
+    /// For a request that names no keys, and searches the region for them: the rows that it has found so far.
     pub(super) found: Vec<Bytes>,
     /// Whether the search has reached the end of the region.
     pub(super) is_exhausted: bool,
@@ -52,14 +52,16 @@ pub struct CommandProgress {
     pub(super) bytes: usize,
     /// The part of a range that is still to be read; `None` before the first slice.
     pub(super) rest: Option<KeyRange>,
+    /// The request's registration with the leader's caches for scans, which each write must keep correct.
     pub(super) gaps: GapRole,
     pub(super) pairs: Vec<KvPair>,
     pub(super) locks: Vec<LockInfo>,
     pub(super) leased: Vec<leased_keys::Key>,
-    /// Receives the outcome of a transaction that the store's resolver is ending at its primary key.
+    /// Receives the outcome of a transaction that the store is ending for this request, at the transaction's primary
+    /// key.
     pub(super) resolving: Option<oneshot::Receiver<Outcome>>,
     pub(super) wait: Option<Box<Wait>>,
-    /// The load of the leader's in-memory index of locks, if this request must do it before its own work.
+    /// Set if this request must first load the leader's in-memory index of locks from the engine, before its own work.
     pub(super) load: Option<Load>,
     pub(super) view: LockView,
     /// The changes of locks in the batch that is being written. The leader's lock table gets them after the apply.

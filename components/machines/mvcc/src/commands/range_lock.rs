@@ -1,8 +1,9 @@
 //! Serves the request for an advisory range lock, by which a transaction keeps other writers out of its ranges (A1,
 //! A3).
 //!
-//! The request waits behind the earlier locks that it overlaps, until its own lock *stands* (is granted). It then waits
-//! for the writes in progress, and lists the locks of transactions in its ranges, so that its client can resolve them.
+//! The request waits behind the earlier range locks that it overlaps, until its own range lock *stands* (is granted).
+//! It then waits for the writes in progress, and lists the per-key (Percolator) locks in its ranges, so that its client
+//! can resolve them.
 
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use crate::key;
 
 /// The longest time that a request waits in the store. The client then repeats it.
 const WAIT: Duration = Duration::from_millis(250);
-/// The most locks of transactions in an answer.
+/// The most per-key locks in an answer.
 const MAX_LISTED: usize = 1024;
 
 /// How far a request has come.
@@ -26,8 +27,11 @@ pub(super) enum Stage {
     #[default]
     Arrived,
     HasWaited,
-    /// The range lock stands, and the request waits for the writers that began before it. A `ScanLock` uses this stage
-    /// in the same way, after the store has learned the new epoch of a standby (M9).
+    /// The range lock stands, and the request waits for the writers that began before that.
+    ///
+    /// A `ScanLock` uses this stage too, when it comes from the new owner of a standby cluster, such as a new
+    /// replicator. The store has then learned that owner's epoch, and so refuses earlier owners. The request waits for
+    /// the writers that had passed that check already (M9).
     Stands,
 }
 
@@ -57,7 +61,7 @@ pub(super) fn range_lock(
         }
         Action::Take => {
             ahead = range_locks.take(request, now, context.turn.waker()) as u32;
-            // A shared lock keeps no new writers out, so a wait for the present writers is of no use.
+            // A shared range lock keeps no new writers out, so a wait for the present writers is of no use.
             if ahead == 0 && !request.is_shared {
                 progress.stage = Stage::Stands;
                 return Ok(Step::Again);

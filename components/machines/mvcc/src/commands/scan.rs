@@ -1,8 +1,9 @@
 //! Serves the reads of ranges: `Scan` in both directions, and `Validate`, which checks that the reads of a serializable
 //! transaction still hold at its commit (T24).
 //!
-//! The leader has two caches for scans: *gaps*, which are ranges without a live key, and cached counts of keys. Readers
-//! use and fill them, and writers must keep them correct. A *row* is an encoded key.
+//! The leader has two caches for scans. A *gap* is a range without a live key, which a scan skips. A *cached count*
+//! says how many keys a range had at some timestamp, so a scan that only counts need not read them. Readers use and
+//! fill both caches, and writers must keep them correct. A *row* is an encoded key.
 
 use bytes::Bytes;
 use layer::{Access, Step};
@@ -25,8 +26,8 @@ use crate::tenure::Memory;
 use crate::versions::plain;
 use crate::{errors, key};
 
-/// A request's registration with the leader's gaps and cached counts. It lasts until the request declares its rows
-/// again, or ends.
+/// A request's registration with the leader's gaps and cached counts. It lasts until the request ends, or starts over
+/// with a new snapshot.
 #[derive(Default)]
 pub(super) enum GapRole {
     #[default]
@@ -66,8 +67,8 @@ impl GapRole {
     }
 }
 
-/// Returns the least timestamp at which a request may commit a lock. A cached count at or above that timestamp becomes
-/// invalid (G6).
+/// Returns the least timestamp at which a request may commit an existing lock. Such a commit changes the past for a
+/// cached count that was taken at or above that timestamp, so that cached count is dropped (G6).
 fn commit_floor(request: &Request) -> Timestamp {
     Timestamp(match request {
         Request::Commit(commit) => commit.commit_version,
@@ -104,15 +105,17 @@ pub(super) fn scan(
         if !count.run(context, &reader, walk, rest)? {
             return Ok(Step::More);
         }
-        // The count has stopped at its limit. The client needs only one pair to know where to go on, and further pairs
-        // would be left out of the cached counts.
+        // The count has read the most keys that the request allows (`skip`). The client needs only one pair to know
+        // where to go on. Further pairs would be read as in a plain scan, and their keys would get into no cached
+        // count.
         if count.read >= skip as u64 && request.max_bytes > 0 {
             max_bytes = 1;
         }
         (skip, counted) = (0, count.read + count.cached_keys);
     }
     let pairs = &mut progress.pairs;
-    // A short page tells the client that the region has no more keys. So read on until the page is full.
+    // A page with fewer pairs than the limit tells the client that the region has no more keys. So read on until the
+    // page is full.
     while pairs.len() < limit && progress.bytes < max_bytes && !rest.is_empty() {
         if context.turn.is_slice_over() {
             return Ok(Step::More);
@@ -184,6 +187,8 @@ pub(super) fn validate(
             return Ok(Step::More);
         }
         let rest = progress.rest.get_or_insert_with(|| key::encode_range(&range.start_key, &range.end_key));
+        // This branch is a deliberate bug for tests (`planted!`), and is off in production. A validation must not skip
+        // the range of a cached count, because a new value of a key changes no count.
         if planted!("validate-uses-tallies")
             && let Some(mut watch) = context.memory.gaps.watch_cached_counts(reader.at)
             && let Some(cached) =

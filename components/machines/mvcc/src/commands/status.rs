@@ -22,8 +22,8 @@ use crate::record::{Kind, Lock};
 use crate::tasks::{Goal, LayerTask, Outcome, Resolve};
 use crate::versions::plain;
 
-/// A backup waits this long before it pushes a lock without `min_commit_ts`. No client takes as long between getting a
-/// commit timestamp and using it.
+/// A backup waits this long before it pushes a lock without `min_commit_ts`. The push makes a commit below the backup's
+/// timestamp fail. But no client takes as long between getting a commit timestamp and using it.
 const BACKUP_WAIT: Duration = Duration::from_secs(30);
 /// For this time after an async commit lock has expired, clients may resolve it. Then the store's resolver does.
 const CLIENTS_TURN: Duration = Duration::from_secs(1);
@@ -135,9 +135,10 @@ fn check_lock(
 
 /// Returns the `min_commit_ts` of a lock after a push, or `None` if this caller must wait.
 ///
-/// The client of a lock without `min_commit_ts` cannot retry with a second commit timestamp. So only a backup pushes
-/// such a lock, and only past timestamps that are too old to be in use (K2). The new value has the largest logical part
-/// of its millisecond. That marks the lock, so that other readers still do not push it.
+/// A push can make the client's commit timestamp too small, and the client of a lock without `min_commit_ts` cannot
+/// retry with a second one. So only a backup pushes such a lock, and only past timestamps that are too old to be in use
+/// (K2). The new `min_commit_ts` has the largest logical part of its millisecond. That marks the lock, so that other
+/// readers still do not push it.
 fn pushed(lock: &Lock, request: &CheckTxnStatusRequest) -> Option<Timestamp> {
     let current_ts = Timestamp(request.current_ts);
     let caller = Timestamp(request.caller_start_ts);

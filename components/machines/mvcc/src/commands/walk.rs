@@ -94,10 +94,12 @@ pub(super) struct Chunk {
 
 /// What a walk keeps between its chunks, which all read one snapshot.
 pub(super) struct Walk {
-    /// Gives the gaps that are valid for the snapshot, and takes the new ones.
+    /// The walk's view of the leader's gaps (not a watch of a change feed). It gives the gaps that are valid for the
+    /// snapshot, and takes the new ones.
     watch: Watch,
-    /// If the last attempt at this chunk has given up among the engine's tombstones, the number of the run (see `Runs`)
-    /// in which that happened. The next attempt makes that run a gap.
+    /// A cursor gives up when it meets too many of the engine's tombstones, and the chunk is then read again. After
+    /// such an attempt, this is the number of the run of dead rows (see `Runs`) in which the cursor gave up. The next
+    /// attempt makes that run a gap.
     crowded: Option<usize>,
 }
 
@@ -336,8 +338,9 @@ impl<'a> Runs<'a> {
     }
 
     fn end(&mut self, behind: Option<&Bytes>) {
-        // A run with many tombstones counts as long. Going backwards, the cursor steps out of a row before that row has
-        // ended its run, so the tombstones may lie in the next run.
+        // A run in which a cursor has given up among tombstones counts as long, so that it becomes a gap. Going
+        // backwards, the cursor steps out of a row before that row has ended its run. So the tombstones may lie in the
+        // next run, which then counts as long too.
         let later = usize::from(self.direction == Direction::Reverse);
         if self.crowded.is_some_and(|crowded| (crowded..=crowded + later).contains(&self.number)) {
             self.rows += QUICK_DEAD;

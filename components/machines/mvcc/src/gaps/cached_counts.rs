@@ -107,24 +107,25 @@ impl CachedCountList {
     }
 
     /// Notes the write of a row, and returns whether a cached count has changed. Only then is a shared list copied.
-    /// `floor` is the least timestamp at which the write may commit a lock, and `now` is the read timestamp of an
-    /// earlier count.
+    /// `floor` is the least timestamp at which the write may commit a lock. `now` is the read timestamp of a count that
+    /// began before the write, or zero.
     fn note(self: &mut Arc<Self>, row: &[u8], floor: Timestamp, now: Timestamp, bounds: GapBounds) -> bool {
         let place = self.cached_counts.partition_point(|cached| !cached.range.is_below_end(row));
         let Some(old) = self.cached_counts.get(place).filter(|cached| cached.range.contains(row)) else { return false };
-        // A later count reads a changed row at `at` again, and must find what was counted. Commits lie above `at` (T9),
-        // unless a client has used a timestamp that the TSO never gave. So a write whose floor is not above `at`
-        // removes the cached count.
+        // Nothing changes if the row is listed as changed already, and the write commits above `at`.
         if floor > old.at && old.has_changed(row) {
             return false;
         }
         let mut new = CachedCount::clone(old);
-        // A cached count without changed rows is also right at each later timestamp. So move it forward: its own
-        // timestamp may lie below the GC safe point by now, where the changed row could not be read.
+        // A cached count without changed rows is also right at each later timestamp. So move `at` forward to `now`. The
+        // old `at` may lie below the GC safe point, and a later count could not read the changed row there.
         if new.changed.is_empty() && floor > now {
             new.at = new.at.max(now);
         }
         new.change(row);
+        // A later count reads a changed row at `at` again, and must find what was counted. Commits lie above `at` (T9),
+        // unless a client has used a timestamp that the TSO never gave. So a write whose floor is not above `at`
+        // removes the cached count.
         let stays = floor > new.at && new.changed.len() <= bounds.max_changed_rows;
         Arc::make_mut(self).replace(place..place + 1, stays.then(|| Arc::new(new)));
         true
@@ -165,7 +166,8 @@ impl Gaps {
     }
 
     /// Registers a count at the timestamp `at`, so that it learns of all writes from now on. Returns `None` if cached
-    /// counts are turned off. The caller must have raised max_ts to `at`, and must take its snapshot after this call.
+    /// counts are turned off. The caller must have raised max_ts to `at`, so that later writes commit above `at`. It
+    /// must take its snapshot after this call, or it could miss a write.
     pub(crate) fn watch_cached_counts(self: &Arc<Self>, at: Timestamp) -> Option<CachedCountWatch> {
         if self.bounds.cached_count_keys == 0 {
             return None;
@@ -228,8 +230,8 @@ impl CachedCountWatch {
         let mut list = CachedCountList::default();
         found.into_iter().filter(fits).for_each(|cached| _ = list.insert(cached));
         let gaps = &self.watch.gaps;
-        // The lock is held from the catch-up to the insert. So each write is either noted by the catch-up, or begins
-        // later and finds the new cached counts.
+        // The mutex is held from the call of `catch_up` to the insert. So each write is either noted by `catch_up`, or
+        // begins later and finds the new cached counts.
         let mut state = gaps.state.lock();
         let list = Arc::new(list);
         let list = if planted!("tally-misses-running-write") { list } else { self.catch_up(list, &state) };
@@ -252,8 +254,8 @@ impl CachedCountWatch {
         let Some(written) = state.written_since(self.watch.position) else {
             return Arc::default();
         };
-        // These writes may have committed below the timestamp of a later count. So pass zero, which moves no cached
-        // count forward to that timestamp.
+        // These writes may have committed below the timestamp of a later count, so no cached count may move forward to
+        // that timestamp. Passing zero as `now` prevents that.
         written.for_each(|(row, floor)| _ = list.note(row, floor, Timestamp::ZERO, self.bounds()));
         list
     }

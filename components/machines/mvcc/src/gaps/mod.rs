@@ -10,7 +10,11 @@
 //! A gap must never change the answer of a scan. So each write takes its rows out of all gaps before it begins. A write
 //! can also be applied after the snapshot of a running scan. Therefore the tenure lists its running writes, and while
 //! scans run it keeps a *journal* of the writes that have ended. Together, these two name each row in which two
-//! snapshots may differ. The cached counts in [`cached_counts`] use the same two lists.
+//! snapshots may differ.
+//!
+//! The tenure has a second cache, in [`cached_counts`]. A *cached count* says how many keys a range had at some
+//! timestamp, and lists its *changed rows*: those that were written since. A later request that counts keys reads only
+//! these rows. This cache needs the running writes and the journal too.
 
 mod cached_counts;
 mod list;
@@ -38,7 +42,7 @@ use crate::limits::MAX_KEY_BYTES;
 /// a client may send scan bounds that are longer than any key.
 const MAX_BORDER_BYTES: usize = 3 * MAX_KEY_BYTES;
 /// A tenure reserves its share of the store's memory budget in steps of this size. So most changes of gaps need not
-/// lock the budget, which all tenures share.
+/// take the budget's mutex, which all tenures share.
 const SHARE_STEP_BYTES: usize = 1024;
 
 /// The memory budget and the metrics, which all tenures of a store share.
@@ -61,10 +65,12 @@ pub struct GapBounds {
     pub max_journal_bytes: usize,
     /// The most bytes in the gaps and cached counts of all tenures of the store.
     pub max_store_bytes: usize,
-    /// The number of keys that a new cached count covers. Zero turns cached counts off.
+    /// How many keys a count puts into one cached count before it begins the next one. Smaller cached counts take more
+    /// memory. Larger ones make a count read more keys, because it cannot use a cached count that reaches beyond its
+    /// range. Zero turns cached counts off.
     pub cached_count_keys: u64,
-    /// The most changed rows of a cached count. To read one changed row costs as much as to scan 10 to 20 neighbouring
-    /// rows.
+    /// The most changed rows of a cached count. With more, the cached count is dropped, because to read one changed row
+    /// costs as much as to scan 10 to 20 neighbouring rows.
     pub max_changed_rows: usize,
 }
 
@@ -93,11 +99,11 @@ struct State {
     /// The gaps. None of them contains a row of a running write. Running scans share the list, so it is copied on
     /// write.
     list: Arc<GapList>,
-    /// The cached counts. If one of them contains a row of a running write, it lists that row as changed. Running
-    /// counts share the list.
+    /// The cached counts. If one of them contains a row of a running write, it lists that row as changed. The requests
+    /// that are counting now share the list.
     cached_counts: Arc<CachedCountList>,
-    /// The largest read timestamp of any count so far. The count has raised max_ts, so a write that begins now commits
-    /// above this timestamp (T9).
+    /// The largest read timestamp of any request that has counted keys so far. That request has raised max_ts, so a
+    /// write that begins now commits above this timestamp (T9).
     counted_at: Timestamp,
     range_deletes_begun: u64,
     range_deletes_ended: u64,
@@ -167,13 +173,15 @@ impl Gaps {
     }
 
     /// Registers a write. Its rows leave all gaps, and stay out of them until the returned guard is dropped. The caller
-    /// must keep the guard until the write is applied (G3). Cached counts note the rows as changed (G6).
+    /// must keep the guard until the write is applied. Otherwise a scan that does not see the write yet could put its
+    /// rows into a new gap (G3). Cached counts note the rows as changed (G6).
     pub(crate) fn write(self: &Arc<Self>, rows: Vec<Bytes>, store: SharedByGaps<'_>) -> RunningWrite {
         self.commit(rows, Timestamp::MAX, store)
     }
 
-    /// Like `write`, for a write that may commit existing locks at the timestamp `floor` or above. Other writes need no
-    /// floor, because they commit above max_ts, and so above each earlier count (T9).
+    /// Like `write`, for a write that may commit existing locks at the timestamp `floor` or above. A cached count that
+    /// was taken at or above `floor` is dropped if it contains one of the rows. Other writes need no floor, because
+    /// they commit above max_ts, and so above the timestamp of each cached count (T9).
     pub(crate) fn commit(
         self: &Arc<Self>,
         rows: Vec<Bytes>,
@@ -207,8 +215,8 @@ impl Gaps {
         let mut room = store.room.lock();
         state.share = Some(room.replace(state.share, Arc::downgrade(self), bytes));
         let taken = room.trim(self.bounds.max_store_bytes);
-        // To avoid a deadlock, no thread waits for a tenure's lock while it holds the budget's lock, or that of another
-        // tenure.
+        // To avoid a deadlock, no thread waits for a tenure's mutex while it holds the budget's mutex, or that of
+        // another tenure.
         drop((room, state));
         for (number, owner) in taken {
             let Some(owner) = owner.upgrade() else { continue };

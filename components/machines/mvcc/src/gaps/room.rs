@@ -1,5 +1,5 @@
-//! One memory budget for the caches of all leaders of a store: their gaps (ranges of deleted keys that scans skip), and
-//! their cached counts (G4).
+//! One memory budget for the caches of all leaders of a store (G4). These are their gaps (ranges of deleted keys that
+//! scans skip), and their cached counts (the numbers of keys in ranges that were counted before).
 //!
 //! Each *tenure* (one peer's leadership of one range in one term) reserves a *share* of the budget. When the budget is
 //! exceeded, the shares that grew longest ago are evicted.

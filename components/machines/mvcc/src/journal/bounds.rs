@@ -11,7 +11,7 @@ const MAX_BYTES: u64 = 1 << 30;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JournalBounds {
     /// The bound for the queue of changes that apply has written, and that the journal has not taken yet. At the bound,
-    /// the journal loses a change, and must scan the locks of that change's region again.
+    /// a new change is dropped, and the journal must scan the locks of that change's region again.
     pub queue_bytes: usize,
     /// The bound for the list of versions. At the bound, the oldest versions are dropped.
     pub journal_bytes: usize,

@@ -1,8 +1,9 @@
 //! The store's *cover* (its ranges under a valid leader lease), with a number for each of its states (W6).
 //!
-//! A store's resolved ts holds only for its cover, so the reader of a watch must know the cover. The reader sends the
-//! number of the last state that it has seen, and gets only the changes since. Each key remembers the number at which
-//! it last joined or left the cover. So these changes can be computed for any earlier state, without a log.
+//! A store's resolved ts is valid only for its cover, so the reader of a watch must know the cover. The reader sends
+//! the number of the last state that it has seen, and gets only the changes since. Each key has a *stamp*: the number
+//! of the state at which it last joined or left the cover. So these changes can be computed for any earlier state,
+//! without a log.
 
 use layer::{Cover, CoverChanges};
 use types::KeyRange;

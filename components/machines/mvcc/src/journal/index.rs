@@ -1,5 +1,6 @@
-//! The journal's index: a list of the new versions and a table of the locks in the watched ranges. It also records for
-//! which keys the two are complete (W9, W10).
+//! The index of the *journal*, from which a store answers the polls of watches without a scan of the disk. The index
+//! has a list of the new versions and a table of the locks in the watched ranges. It also records for which keys the
+//! two are complete (W9, W10).
 //!
 //! The *tap* is the observer of apply that reports each change. A *row* is one encoded user key. A *part* is a range of
 //! keys in the same state. Its *since* is the timestamp above which the list has all its versions. A part *begins* when
@@ -84,7 +85,7 @@ pub(crate) struct Index {
     /// the scan from adding the older lock, which its snapshot may still have.
     locks: BTreeMap<Bytes, Option<LockHead>>,
     lock_bytes: usize,
-    /// Whether a part may be `Unknown`, so that the upkeep task must scan its locks.
+    /// Whether some part may be in the state `Unknown`. The journal's background task must then scan that part's locks.
     pub(super) needs_scan: bool,
 }
 

@@ -8,15 +8,16 @@
 //! The *tap*, an observer of apply, fills a [queue](queue::Queue). Read workers move the queue into the
 //! [index](index::Index), and serve the requests of watches from there. A *row* is one encoded user key. A newly
 //! watched range must *begin*: its locks are scanned, and it gets a new timestamp, its *since*, above which the journal
-//! is complete. The *cover* is the set of ranges for which the store has a valid leader lease.
+//! is complete. The *cover* is the set of ranges for which the store has a valid leader lease. Each change of that set
+//! raises the cover's *number*.
 //! `docs/internals/design/journal.md` has the rules.
 //!
 //! Invariants:
 //! - Without a subscription, the store has no tap, tracks no cover, and keeps no memory here.
 //! - Only read workers take the journal's mutex, and they read no data under it. Apply takes only the mutex of the
 //!   queue.
-//! - A single upkeep task lets ranges begin. So a part that is `Scanned` was scanned before that task asked the TSO for
-//!   the part's timestamp.
+//! - A single background task, the *upkeep task*, lets ranges begin. It scans their locks first, and asks the TSO
+//!   afterwards. No other task scans meanwhile, so each range gets a *since* that was requested after its scan.
 //!
 //! Reading order: `bounds`, `range_map`, `queue`, `index`, `cover`, `subscriptions`, this file, `upkeep`.
 
@@ -87,9 +88,9 @@ pub(crate) struct Active {
     queue: Arc<Queue>,
     pub(crate) index: Index,
     pub(crate) cover: NumberedCover,
-    /// A number of the cover. The store has fetched its GC safe points with a request that left after the cover had
-    /// this number. Polls answer only for keys that have been in the cover since then, because an earlier leader may
-    /// have run GC with a later safe point (W5).
+    /// The number that the cover had before the store last requested its GC safe points. Polls answer only for keys
+    /// that have been in the cover since then. For a key that has joined later, an earlier leader may have run GC with
+    /// a safe point that this store does not know yet (W5).
     pub(crate) synced: u64,
     pub(crate) subscriptions: Subscriptions,
     pub(crate) recent: Arc<Mutex<Recent>>,
@@ -180,7 +181,8 @@ impl Journal {
     /// the journal reaches back to `after`, the parts are single rows. Returns `None` if the journal excludes no row,
     /// or if the search would visit more than `most` entries.
     ///
-    /// The caller must be a reader at `at` on the range's leader, and must have taken its snapshot already (W11).
+    /// The caller must be a reader at `at` on the range's leader, and must have taken its snapshot already. Each commit
+    /// in that snapshot is then in the journal, as a version or still as a lock (W11).
     pub(crate) fn candidates(
         &self,
         range: &KeyRange,
@@ -273,7 +275,8 @@ impl Active {
                 }
             }
         }
-        // Reset the lost ranges only after the items are added, because some items may be older than the loss.
+        // The queue has lost changes of these ranges, so they must begin again. Reset them only after the items are
+        // added, because some items may be older than the loss.
         for range in &lost {
             self.index.shift(range, |part| part != Part::Unwatched, Part::Unknown);
         }

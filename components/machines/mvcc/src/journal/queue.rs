@@ -97,8 +97,8 @@ impl Queue {
         taken
     }
 
-    /// Runs `add` under the queue's lock. `add` returns whether it has added anything. The first addition after a take
-    /// schedules a read worker.
+    /// Runs `add` under the queue's mutex. `add` returns whether it has added anything. The first addition after a call
+    /// of `take` schedules a read worker.
     fn fill(&self, add: impl FnOnce(&mut Inner) -> bool) {
         let mut inner = self.inner.lock();
         let has_added = add(&mut inner);
@@ -133,6 +133,7 @@ impl Queue {
                 waiting.bytes += item.bytes();
                 waiting.items.push(item);
             }
+            // This arm is a deliberate bug for tests (`planted!`), and is off in production.
             Ok(Some(Item::Lock(..))) if planted!("queue-drops-lock") => {}
             _ if waiting.lost.get(stored) => {}
             // The queue is full, or the record does not decode. In the second case, the reader meets the error when it
@@ -190,8 +191,8 @@ pub(super) fn region_of(store: &dyn Local, stored: &[u8]) -> KeyRange {
     })
 }
 
-/// Decodes the head of a stored lock. Returns `None` if the lock cannot hold back the resolved ts, as a pessimistic
-/// lock cannot (W4).
+/// Decodes the head of a stored lock: its kind, its primary key and its timestamps. Returns `None` if the lock cannot
+/// hold back the resolved ts, as a pessimistic lock cannot (W4).
 pub(super) fn holding_head(lock: &[u8]) -> Result<Option<LockHead>, DecodeError> {
     let head = Lock::head(lock)?;
     Ok(holds_at(&head.to_lock(), &[]).map(|_| head))

@@ -5,7 +5,8 @@
 //! faulty client can cause that. The watch has then missed a change, and must end.
 //!
 //! A *row* is one encoded user key. The *cover* is the set of ranges under a valid leader lease, and each of its states
-//! has a number. A range's *since* is the timestamp above which the journal lists all its versions.
+//! has a number. The *journal* is the store's in-memory list of the new versions in the watched ranges. A range's
+//! *since* is the timestamp above which the journal lists all its versions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,14 +28,14 @@ pub(super) const MAX_SUBSCRIPTIONS: usize = 4096;
 pub(crate) struct Subscription {
     range: KeyRange,
     used: Instant,
-    /// An upper bound for the commit timestamps of the range's listed versions, and for the *since* with which its
-    /// parts have begun. A reader that has reached this timestamp has nothing new to read.
+    /// An upper bound for the commit timestamps of the range's versions in the journal, and for the first *since* of
+    /// each part of the range. A reader that has reached this timestamp has nothing new to read.
     pub(crate) newest: Timestamp,
     /// The largest resolved ts that an answer has told a reader, and the number of the cover for which it holds.
     promise: (Timestamp, u64),
     /// The last late version of the range, with the value that the store's counter `alarms` had after it.
     pub(crate) late: Option<(u64, Listed)>,
-    /// The mean size of the changes in the last full answer; zero before the first one.
+    /// The mean size of the changes in the last answer that reached its size limit; zero before the first one.
     pub(crate) change_bytes: Arc<AtomicUsize>,
     awaits_news: Vec<(Timestamp, oneshot::Sender<Timestamp>)>,
     awaits_change: Vec<oneshot::Sender<()>>,

@@ -58,8 +58,8 @@ impl Journal {
     }
 
     fn scan_range(&self, store: &dyn Local, range: &KeyRange, room: &mut usize) {
-        // The range became `Scanning` before this snapshot. So a change that the snapshot lacks reaches the table of
-        // locks from apply.
+        // The range became `Scanning` before this snapshot, and in that state the journal takes the changes of locks
+        // from apply. So it also gets each change that the snapshot lacks.
         let scanned = store.snapshot().and_then(|data| read_locks(&*data, range, room).ok());
         self.with_active(|active| {
             let index = &mut active.index;
@@ -83,7 +83,8 @@ impl Journal {
     pub(crate) fn begin(&self, since: Timestamp) -> oneshot::Receiver<()> {
         self.run(false, move |journal, _| {
             journal.with_active(|active| {
-                // While the TSO request was under way, the journal may have added and dropped a newer version.
+                // While the TSO request was under way, the journal may have added a newer version, and dropped it for
+                // lack of memory. The journal is then complete only above that version.
                 let since = since.max(active.index.dropped);
                 let begun = active.index.shift(&KeyRange::all(), |part| part == Part::Scanned, Part::Since(since));
                 active.subscriptions.hear_of_parts(&begun, since);
@@ -102,8 +103,8 @@ impl Journal {
                 active.index.forget_up_to(safe_point);
                 active.index.shift(&KeyRange::all(), |part| part == Part::Crowded, Part::Unknown);
                 active.index.report();
-                // The store queues a notice for each change of a leader lease. Take them now, so that they do not pile
-                // up while no watch polls.
+                // The store queues a notice for the journal at each change of a leader lease. Take these notices now,
+                // so that they do not pile up while no watch polls.
                 active.cover.advance();
                 if active.subscriptions.len() == 0 {
                     state.active = None;
@@ -119,7 +120,8 @@ impl Journal {
 impl super::Active {
     /// Sets the next ranges that wait for a scan to `Scanning`, and returns them.
     fn choose_ranges(&mut self) -> Vec<KeyRange> {
-        // Empty the queue first. Otherwise its older changes of these ranges would overwrite the result of the scan.
+        // First take the changes that apply has queued. Otherwise older changes of these ranges would arrive later, and
+        // overwrite the result of the scan.
         self.drain();
         let mut ranges = self.index.select(&KeyRange::all(), |part| part == Part::Unknown);
         self.index.needs_scan = ranges.len() > MAX_SCANNED_RANGES;

@@ -23,8 +23,8 @@ use crate::versions::Versions;
 use crate::{key, whole_store};
 
 pub(super) fn read(mvcc: &Mvcc, round: &Round, resolved: Resolved, room: Room) -> Result<Box<PollResponse>, ReadError> {
-    // Check the safe point after the snapshot. Each GC delete that the snapshot shows then lies at or below the safe
-    // point that the store knows now (T18, W14).
+    // Check the safe point after the snapshot. Each version that GC has removed from the snapshot then lies at or below
+    // the safe point that the store knows now (T18, W14).
     let is_kept = history::encloses(&round.request.start_key, &round.request.end_key);
     let oldest = history::oldest(mvcc.safe_points(), is_kept);
     if round.needed() < oldest {

@@ -9,8 +9,8 @@
 //! *cover* is the set of ranges for which the store has a valid leader lease, and an answer holds only for these. A
 //! *pending* prewrite has computed its commit timestamp, and is not applied yet. A *row* is an encoded key.
 //!
-//! This crate has the steps, and each runs on a read worker. The store's tasks call them, and add the TSO requests and
-//! the timers.
+//! This crate has the steps of these requests, and each step runs on a read worker. The store's tasks call the steps,
+//! and add the TSO requests and the timers.
 //!
 //! Reading order: `resolve`, `answer`, this file.
 
@@ -119,7 +119,8 @@ impl Mvcc {
         self.journal().news(rows, after, visit)
     }
 
-    /// Runs one step of a poll. The resolved ts will be at most `closed`, which must come from the TSO (W1).
+    /// Runs one step of a poll. The resolved ts will be at most `closed`. That timestamp must come from the TSO, or a
+    /// two-phase commit could still get a smaller commit timestamp (W1).
     pub fn poll(&self, mut poll: Box<Poll>, closed: Timestamp, may_wait: bool) -> oneshot::Receiver<Polled> {
         let (sender, receiver) = oneshot::channel();
         let mvcc = self.clone();
@@ -144,6 +145,7 @@ impl Mvcc {
     }
 
     /// Reads the locks of the ranges that have not begun yet. Only one task may call this function and the next two.
+    /// Otherwise a range could begin with a timestamp that another task has requested before the range's scan.
     pub fn scan_journal(&self) -> oneshot::Receiver<Upkeep> {
         self.journal().scan()
     }

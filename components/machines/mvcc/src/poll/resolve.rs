@@ -3,7 +3,9 @@
 //!
 //! - The *journal* is the store's in-memory list of the new versions and the locks in watched ranges. Apply fills a
 //!   queue, and a *drain* moves that queue into the journal. A *row* is an encoded key.
-//! - The *cover* is the set of ranges for which the store has a valid leader lease. Each change raises its number.
+//! - The *cover* is the set of ranges for which the store has a valid leader lease. Each change raises its number. An
+//!   earlier leader may have run GC with a later safe point. So a poll answers only for the keys that were in the cover
+//!   before the store last requested the safe points. `synced` is the cover's number at that time.
 //! - A *pending* prewrite has computed its commit timestamp, and is not applied yet.
 //! - An *alarm* reports a version that has arrived late, at or below a resolved ts that was given out. Only a faulty
 //!   client causes one.
@@ -57,7 +59,8 @@ pub(super) struct Resolved {
     pub(super) versions: Vec<Listed>,
     /// Whether the journal has further versions up to the resolved timestamp.
     pub(super) has_more: bool,
-    /// The subscription's estimate of the size of one change. A full answer updates it.
+    /// The estimated size of one change, which all polls of this range share. An answer that reaches its size limit
+    /// updates it.
     pub(super) change_bytes: Arc<AtomicUsize>,
     pub(super) recent: Arc<Mutex<Recent>>,
 }
@@ -113,8 +116,8 @@ impl Round {
         resolved.unwrap_or_else(|error| Resolution::Refused(self.refusal(&**store, error)))
     }
 
-    /// Turns a read error into the answer. A damaged file gives "busy", so that the watch retries: other stores will
-    /// take the rows over (H1).
+    /// Turns a read error into the answer. A damaged file gives "busy", so that the watch retries: the store reports
+    /// the damage, and other stores then take over these rows (H1).
     pub(super) fn refusal(&self, store: &dyn Local, error: ReadError) -> RequestError {
         match error {
             ReadError::Engine(error) if store.report_unreadable(&self.rows, &error) => RequestError::ServerIsBusy {
@@ -135,6 +138,7 @@ impl Round {
         if let Some((_, number)) = self.noted.filter(|(life, _)| *life == active.life) {
             active.synced = active.synced.max(number);
         }
+        // The `planted!` conditions below are deliberate bugs for tests, and are false in production.
         let wanted = if may_wait { closed.min(Timestamp(self.request.wanted_ts)) } else { Timestamp::ZERO };
         let mut pending = Vec::new();
         mvcc.pending().close(closed, |entry| {
@@ -193,7 +197,7 @@ impl Round {
     }
 
     /// Returns whether the answer holds for a row. The row must have been in the cover since the safe points were
-    /// requested, and the journal must reach back far enough for it.
+    /// requested, and the journal must have all its versions that the request needs.
     fn is_answered(&self, active: &Active, row: &[u8]) -> bool {
         active.cover.stamp(row).lasts_since(active.synced) && active.index.part(row).reaches(self.needed())
     }

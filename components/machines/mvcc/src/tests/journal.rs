@@ -537,7 +537,8 @@ fn changes_reads_the_rows_of_the_journal_and_of_its_locks() {
     let mut watched = Watched::new();
     watched.write("a", 11, 12);
     watched.lock("c", 13, 0);
-    // Neither commit has passed the tap. Only a read of all rows finds the second one.
+    // Neither commit has passed the tap. The journal still has the lock of `c`, but knows nothing of `b`. So only the
+    // read from 9, which lies below *since* and scans all rows, finds `b`.
     watched.region.commit(&["c"], 13, 14);
     watched.region.write(put("b", "1"), 15, 16);
     let mut read = |after_ts| {
@@ -596,8 +597,8 @@ fn the_refusal_of_an_older_store_is_recognised() {
     assert_eq!([is_unknown(&[250]), is_unknown(&[0xFF, 22])], [true, false]);
 }
 
-/// Prewrites, commits, the tap, the workers, the upkeep and polls take turns at random, in a journal with little
-/// memory.
+/// Prewrites, commits, the tap, the workers, the journal's background task and polls take turns at random, in a journal
+/// with little memory.
 #[test]
 fn an_answer_has_exactly_the_versions_of_its_keys() {
     let mut answered = 0;

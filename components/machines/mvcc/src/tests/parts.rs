@@ -214,7 +214,8 @@ impl Caller for Room {
     }
 }
 
-/// The memory limit of an answer is only three times the size of the largest lock.
+/// The memory limit of an answer is only three times the size of the largest lock. So an answer must not reserve much
+/// more than the lock's encoded size, or that lock could never be resolved.
 #[test]
 fn short_secondary_keys_take_no_more_room_in_an_answer_than_in_their_lock() {
     const COUNT: usize = 70_000;

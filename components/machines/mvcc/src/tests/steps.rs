@@ -161,8 +161,9 @@ fn a_last_change_is_stored_where_earlier_releases_do_not_look() {
     );
 }
 
-/// A rollback record above another transaction's lock must not point readers to the version before it. A leader of an
-/// earlier release may commit that lock without correcting the pointer, and readers would skip the new version.
+/// A rollback record points readers to the previous put or delete. If a lock were committed below that record, a leader
+/// of an earlier release would not correct the pointer, and readers would skip the new version. So an async commit that
+/// begins its prewrite after the rollback must not get a commit timestamp below it.
 #[test]
 fn an_async_lock_cannot_commit_below_an_earlier_rollback() {
     for is_prewritten in [false, true] {

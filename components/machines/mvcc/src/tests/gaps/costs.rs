@@ -193,7 +193,7 @@ fn gaps_outlive_gc() {
 
 #[test]
 fn the_tombstones_of_the_engine_become_a_gap() {
-    /// An engine whose column family `write` has more tombstones than the first slice of a scan may pass.
+    /// An engine whose column family `write` has more tombstones than a scan may pass in its first attempt.
     struct Crowded(Arc<dyn StateRead>);
 
     impl StateRead for Crowded {

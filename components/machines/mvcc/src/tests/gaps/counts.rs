@@ -1,5 +1,8 @@
 //! Tests how many steps (gets and cursor moves) a count of keys takes, and when a cached count must be dropped (G5,
 //! G6).
+//!
+//! A *cached count* is a leader's note of how many keys a range has, by default about 256. It lists its *changed rows*,
+//! the keys that were written since, and a later count reads only these.
 
 use proto::kvrpcpb::{BatchRollbackRequest, DeleteRangeRequest, ScanResponse};
 use proto::txn::RegionGcRequest;

@@ -1,5 +1,6 @@
 //! Runs requests whose stages interleave at random. Each read has a *twin*: the same read on the same snapshot, but
-//! without gaps (cached ranges of deleted keys) and without cached counts. Both must give the same answer.
+//! without the leader's caches: gaps (ranges of deleted keys) and cached counts (numbers of keys in ranges). Both must
+//! give the same answer.
 
 use layer::latches::{Granted, Latches, Ticket};
 use proto::kvrpcpb::{
@@ -76,7 +77,7 @@ impl World {
                     mutations,
                     start_version,
                     for_update_ts: start_version,
-                    // Such a lock stays in memory (T31).
+                    // A pessimistic lock with a `min_commit_ts` stays in the leader's memory (T31).
                     min_commit_ts: if self.rng.one_in(2) { start_version + 1 } else { 0 },
                     wait_timeout: -1,
                     ..Default::default()

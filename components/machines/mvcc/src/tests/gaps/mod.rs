@@ -1,4 +1,5 @@
-//! Tests of gaps (cached ranges of deleted keys, which scans skip) and of cached counts (G1 to G6).
+//! Tests of a leader's two caches for scans (G1 to G6): gaps, which are ranges of deleted keys that scans skip, and
+//! cached counts, which are the numbers of keys in ranges that were counted before.
 //!
 //! The tests drive one *tenure* (a leadership of one range in one term), and move each request through its stages by
 //! hand. A request is evaluated in *slices* with a budget of *steps*. A step is a get, or a move of a cursor.
