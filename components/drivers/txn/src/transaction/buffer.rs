@@ -137,9 +137,16 @@ impl Buffer {
             return Ok(());
         }
         check_size("key", key.len(), MAX_KEY_BYTES)?;
-        self.bytes += key.len() + size_of::<i64>();
+        self.bytes += add_bytes(&key);
         self.adds.entry(key).or_default().push(add);
         check_size("transaction", self.bytes, MAX_TRANSACTION_BYTES)
+    }
+
+    /// Removes the pending additions of a key, and their bytes from the transaction's size.
+    fn take_adds(&mut self, key: &[u8]) -> Vec<Add> {
+        let adds = self.adds.remove(key).unwrap_or_default();
+        self.bytes -= adds.len() * add_bytes(key);
+        adds
     }
 
     pub fn has_adds(&self, key: &[u8]) -> bool {
@@ -168,8 +175,8 @@ impl Buffer {
         if let Some(attachment) = self.attachments.get_mut(&key) {
             *attachment = LeaseAttachment::Cut;
         }
-        let replaced_adds = self.adds.remove(&key);
-        if replaced_adds.is_some() && matches!(write, Write::Insert(_)) {
+        let replaced_adds = self.take_adds(&key);
+        if !replaced_adds.is_empty() && matches!(write, Write::Insert(_)) {
             return Err(Error::AlreadyExists { key });
         }
         let entry = self.entries.entry(key.clone()).or_default();
@@ -197,7 +204,7 @@ impl Buffer {
     /// Records a pessimistic lock and the value that it has read, and applies the key's pending additions.
     pub fn lock(&mut self, key: Bytes, value: Option<Bytes>) -> Result<(), Error> {
         self.entries.entry(key.clone()).or_default().locked = Some(value);
-        self.adds.remove(&key).into_iter().flatten().try_for_each(|add| self.add(key.clone(), add))
+        self.take_adds(&key).into_iter().try_for_each(|add| self.add(key.clone(), add))
     }
 
     pub fn locked_keys(&self) -> Vec<Bytes> {
@@ -299,6 +306,11 @@ fn first_key<'a, T>(map: &'a BTreeMap<Bytes, T>, range: &KeyRange, direction: Di
     if direction == Direction::Forward { keys.next() } else { keys.next_back() }
 }
 
+/// Returns what one pending addition counts in the size of its transaction.
+fn add_bytes(key: &[u8]) -> usize {
+    key.len() + size_of::<i64>()
+}
+
 fn check_size(thing: &str, bytes: usize, limit: usize) -> Result<(), Error> {
     if bytes > limit {
         return Err(Error::aborted(format!(
@@ -306,4 +318,21 @@ fn check_size(thing: &str, bytes: usize, limit: usize) -> Result<(), Error> {
         )));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_addition_that_is_applied_or_replaced_no_longer_counts_in_the_size() -> Result<(), Error> {
+        let mut buffer = Buffer::default();
+        for key in ["applied", "applied", "replaced"] {
+            buffer.add(key.into(), Box::new(|_| Ok("sum".into())))?;
+        }
+        buffer.lock("applied".into(), None)?;
+        buffer.write("replaced".into(), Write::Delete)?;
+        assert_eq!(buffer.bytes, "applied".len() + "sum".len() + "replaced".len());
+        Ok(())
+    }
 }
