@@ -53,7 +53,7 @@ pub struct Config {
     /// Whether a `serializable` Range may be stale, and reads at the nearest replica (E4).
     pub has_local_reads: bool,
     /// How often the gateway advances the GC safe point of etcd's keys (E15), and removes stale entries from the key
-    /// lists of leases (X19). The period must be well below `gc.life-time`.
+    /// lists of leases (X19). Servers take a quarter of `gc.life-time`, and at most a minute.
     pub history_period: Duration,
     /// The cluster version that is known to be reached. It gates new features (C17).
     pub level: Arc<AtomicU32>,

@@ -333,8 +333,10 @@ impl Machine {
         match &mut self.phase {
             Phase::Serving(leader) => {
                 effects.extend(leader.take(&self.config, at, request).map(Effect::Answer));
-                // `outdated` is set if a store has reported higher bounds than this coordinator's records have. Check
-                // it before any command is sent, because the commands may then have ids that were given before.
+                // The coordinator's records have upper bounds for all ids and timestamps that it has given. If a store
+                // reports a higher id or timestamp, the records are out of date, as after a start on an old copy, and
+                // `outdated` is set. Check that before any command is sent, because the commands may then have ids that
+                // were given before.
                 if let Some(error) = leader.outdated.take() {
                     return self.fail(error, effects);
                 }

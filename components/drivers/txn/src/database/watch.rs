@@ -29,13 +29,13 @@ impl Database {
     /// # }
     /// ```
     ///
-    /// Blocking code writes `for batch in db.watch(…).wait()?.wait()`. A watch does not keep its store open, and fails
-    /// when the store closes.
+    /// Blocking code writes `for batch in db.watch(…).wait()?.wait()`. If this `Database` belongs to a store that is
+    /// embedded in your program, the watch fails when your program closes that store. The watch does not keep it open.
     ///
     /// # Errors
     /// [`HistoryGone`](crate::watch::WatchError::HistoryGone) for a start that is older than `gc.life-time`, unless a
     /// [`Hold`] has kept its versions from GC; `OtherCluster` and `Invalid` for a wrong cursor or range. `Failed` when
-    /// the store has no transactions, or the coordinator does not answer within the timeout.
+    /// the cluster is not transactional, or the coordinator does not answer within the timeout.
     pub fn watch<R: IntoRange>(
         &self,
         range: R,
@@ -54,7 +54,7 @@ impl Database {
     /// call sends no request.
     ///
     /// # Errors
-    /// `Request`, when the store has no transactions.
+    /// `Request`, when the cluster is not transactional.
     pub fn consumer<R: IntoRange>(&self, range: R) -> Result<Consumer<R::Key, R::Value>, Error> {
         Ok(self.writer()?.consumer(self.parts()?.cluster, range))
     }

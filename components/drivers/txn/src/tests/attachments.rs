@@ -85,6 +85,8 @@ fn a_revoke_wins_at_a_hot_counter() {
     assert!(world.run(txn.get("hits")).unwrap().is_none_or(|hits| hits[0] == 0), "the count begins anew");
 }
 
+/// A restore or an import writes each key and each record of a lease again, in other transactions. The lease then
+/// cannot recognise its own write, and deletes a key only if the value is still the leased one.
 #[test]
 fn after_a_copy_the_value_decides() {
     let (mut world, leases) = world();

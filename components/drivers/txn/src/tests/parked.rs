@@ -105,7 +105,9 @@ fn a_parked_revoke_holds_no_range_lock() {
     stop_everywhere(SECOND, |world, db| {
         let lease = world.run(db.lease(60 * SECOND)).unwrap();
         world.run(db.transact(async |txn| txn.put_leased("a", "", &lease).await)).unwrap();
-        // The first attempt of the transaction gets a conflict, so its second attempt takes a range lock.
+        // A revoke is a transaction, and `holder` makes its first attempt lose a conflict. After a conflict, a
+        // transaction takes advisory locks on the ranges that it has read, so that other writers wait and it cannot
+        // starve. So the second attempt of the revoke takes such a range lock.
         let holder = world.begin(Protocol::OnePhase);
         world.run(holder.get_for_update("a")).unwrap();
         holder.put("a", "");

@@ -124,10 +124,10 @@ impl Wire {
             Status::resource_exhausted(format!("grpc: received message larger than max ({bytes} vs. {max_bytes})"))
         };
         if self == Self::Json {
-            // Base64 needs a third more than the bytes.
+            // Base64 needs a third more than the bytes, and the rest is a margin for the names of the fields.
             let is_full = buffer.len() > 2 * max_bytes;
-            // The parser reads from the start each time, so it runs only when an object may have ended, and before a
-            // refusal.
+            // The parser reads from the start each time. So a long buffer is parsed only when an object may have ended,
+            // and before a refusal.
             let may_end = buffer.trim_ascii_end().ends_with(b"}") || buffer.len() < 1024 || is_full;
             let mut values = Deserializer::from_slice(buffer).into_iter::<IgnoredAny>();
             let first = if may_end { values.next() } else { None };

@@ -659,7 +659,7 @@ mod tests {
         }
     }
 
-    /// The bytes of version 1, as `docs/internals/format.md` gives them. A change here is a new version.
+    /// The bytes of the released records, as `docs/internals/format.md` gives them. A change here needs a new version.
     #[test]
     fn the_bytes_of_version_1_are_fixed() {
         let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();

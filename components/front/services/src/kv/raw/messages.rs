@@ -1,6 +1,8 @@
 //! The table of all raw requests. A row has the request, its response, its label in the metrics, its `Purpose`, and the
-//! macro that puts an error's text into the response. The purpose says whether the request reads, writes or deletes,
-//! which matters in a cluster that is not known to be raw.
+//! macro that puts an error's text into the response.
+//!
+//! The purpose says whether the request reads, writes or deletes. A cluster is raw or transactional for life, and a new
+//! cluster is neither yet. There a raw write makes the cluster raw, but a read or a delete decides nothing (T21).
 
 use node::agent::Purpose;
 use observe::metrics::server::RequestType;

@@ -1,5 +1,6 @@
 //! Serves `GetStoreSafeTS`: the timestamp that a store proposes for stale reads. Unlike in TiKV, it is just a recent
-//! timestamp of the TSO, because any replica can serve any timestamp that the TSO has reached (V13).
+//! timestamp of the TSO. A replica that lags behind a read's timestamp first catches up with its leader, so any replica
+//! can serve any timestamp that the TSO has reached (V13).
 
 use std::time::Duration;
 
