@@ -53,7 +53,7 @@ pub use evaluate::{TXN, TXN_APART};
 pub use front::Front;
 pub use grants::{grant_of, permission_of};
 pub use keys::{MAX_REQUEST_BYTES, Writer, client_pair, stored_pair};
-pub use leases::revoke_all;
+pub use leases::{MIN_TTL_S, revoke_all};
 pub use records::{
     LEASES, MAX_KEY_BYTES, OWNER, PREFIX, copied_value, is_leased, is_of_cluster, stored_key, stored_range,
 };

@@ -2,7 +2,7 @@
 //! through the server's limits, and passes it to `Front`, which turns etcd's calls into transactions.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::body::Body;
 use axum::extract::Request;
@@ -11,7 +11,7 @@ use axum::http::header::{AUTHORIZATION, HeaderName};
 use axum::response::Response;
 use bytes::Bytes;
 use etcd::{Candidate, Error};
-use futures::future::{BoxFuture, FutureExt, ready, select};
+use futures::future::{BoxFuture, FutureExt, TryFutureExt, ready, select};
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use layer::slow::{Phase, during};
 use observe::Label;
@@ -24,7 +24,7 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use super::auth::Auth;
-use super::backlog::Backlog;
+use super::backlog::{Answer, Backlog, KeepAlive};
 use super::json::ToJson;
 use super::member::Member;
 use super::memory::Pool;
@@ -278,8 +278,8 @@ impl Service {
     }
 }
 
-fn encoded<A: Message + ToJson, const IS_STREAMED: bool>(wire: Wire, answer: A) -> (Bytes, usize) {
-    let answer = wire.encode(&answer, IS_STREAMED);
+fn encoded<A: Message + ToJson>(wire: Wire, answer: A) -> (Bytes, usize) {
+    let answer = wire.encode(&answer, false);
     let bytes = answer.len();
     (answer, bytes)
 }
@@ -292,7 +292,7 @@ fn unary<C: Call<Answer: Message + ToJson>>(
     let wire = caller.wire;
     answer(wire, async move {
         let message = service.message(wire, request).await?;
-        let (answer, reservation) = service.serve::<C, _>(caller, message, encoded::<_, false>).await?;
+        let (answer, reservation) = service.serve::<C, _>(caller, message, encoded).await?;
         let mut response = wire.answer(answer);
         if !reservation.is_taken() {
             return Ok(response);
@@ -388,23 +388,28 @@ fn keep_alive(service: Arc<Service>, mut caller: Caller, request: Request) -> Bo
     let mut backlog = Backlog::new();
     let renewals = streamed(&service, wire, request).map_ok(move |(message, position)| {
         let received = || received.as_ref().map_or(0, ReceivedBytes::count);
-        backlog.renewal(message, position, received, |message| {
+        let answer = backlog.answer(KeepAlive { message, position }, Instant::now(), &received, &mut |message| {
             caller.access.refresh();
-            renew(Arc::clone(&shared), caller.clone(), message).shared()
-        })
+            renew(Arc::clone(&shared), caller.clone(), message)
+        });
+        answer.map_ok(move |answer| wire.encode(&answer, true))
     });
     // The answers keep the order of the requests, and so does the error for a malformed request.
     let answers = renewals.map(|renewal| async move { renewal?.await }).buffered(MAX_RENEWALS);
     respond(wire, service.until_dismissal(requires_leader, revoked, answers.boxed()))
 }
 
-/// Begins the renewal for one keep-alive, and returns its encoded answer.
-fn renew(service: Arc<Service>, caller: Caller, message: Bytes) -> impl Future<Output = Result<Bytes, Status>> {
+/// Begins the renewal for one keep-alive, and returns its answer.
+fn renew(service: Arc<Service>, caller: Caller, message: Bytes) -> impl Future<Output = Answer> {
     // The renewal has a task of its own, because it must end and free its place in the server's bounds also when its
     // client reads no answers.
     let renewal = tokio::spawn(async move {
         let _place = service.renewals.enter(caller.access.rights()).await;
-        let (answer, _) = service.serve::<pb::LeaseKeepAliveRequest, _>(caller, message, encoded::<_, true>).await?;
+        let with_size = |_, answer: pb::LeaseKeepAliveResponse| {
+            let bytes = answer.encoded_len();
+            (answer, bytes)
+        };
+        let (answer, _) = service.serve::<pb::LeaseKeepAliveRequest, _>(caller, message, with_size).await?;
         Ok(answer)
     });
     renewal.map(|ended| ended.unwrap_or_else(|_| Err(status(&Error::Timeout))))
