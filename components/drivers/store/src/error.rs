@@ -41,7 +41,7 @@ pub enum StoreError {
     /// The store has lost the folder of one of its engines, or the disk of that folder is not mounted (D14).
     #[error(
         "{cause}: mount the disk of that folder, or put the folder back, and start again. If the folder is lost for good, \
-         keep the rest of the data directory, and replace the store as after a lost disk"
+         `raftyard explain RY-STORE-010` has the steps"
     )]
     MissingFolder {
         /// Which folder is empty, and what shows that the store has used it.

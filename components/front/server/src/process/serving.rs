@@ -10,7 +10,7 @@ use runtime::clock::{SystemWallClock, WallClock};
 use serde_json::Value;
 use services::access::Authorizer;
 use slog::{Logger, info, o, warn};
-use store::{Engines, RunningStore, StopProgress};
+use store::{Engines, RunningStore, StopProgress, StoreError};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use types::{ClusterId, ClusterKind};
@@ -19,6 +19,7 @@ use super::check::{self, Place};
 use super::listen::listen;
 use super::runtime::NodeRuntime;
 use crate::config::Config;
+use crate::data_dir::identity::Identity;
 use crate::data_dir::role::{NodeRole, claim};
 use crate::error::NodeError;
 use crate::http::Guard;
@@ -133,6 +134,11 @@ pub(super) fn claim_engines(
     if let Some(ident) = ident {
         // The store checks this too, but only after the server has told the cluster that this store is back.
         store::check_state_engine(&engines, ident)?;
+    } else if let Some(known) = Identity::read(data_dir) {
+        // A start of an earlier release without the disk has left an empty database in the mount point.
+        let cause =
+            format!("{} is empty, but store {} has used it before", data_dir.join("log").display(), known.ident.store);
+        return Err(StoreError::MissingFolder { cause }.into());
     }
     claim(data_dir, role, ident.is_some())?;
     fail_point!("role-claimed");

@@ -100,3 +100,20 @@ fn the_state_folder_of_another_store_is_refused_in_plain_words() {
     assert!(error.starts_with(&format!("the log directory belongs to store {} of cluster", ids[0])), "{error}");
     assert!(error.contains(&format!("the state directory to store {} of cluster", ids[1])), "{error}");
 }
+
+#[test]
+fn an_empty_database_in_the_mount_point_is_refused_before_a_new_store_is_registered() {
+    let mut cluster = NodeCluster::start();
+    cluster.stores[0].take().unwrap().kill();
+    let config = cluster.config(0);
+    let on_damage = server::process::OnDamage::Rebuild;
+    StoreNode::start_repairing(&config, on_damage, &logger(), &|| ()).unwrap().kill();
+    let fresh = cluster.data.path().join("fresh");
+    drop(embed::engines::open(&fresh, &config.log_engine, &config.state_engine, &logger()).unwrap());
+    fs::remove_dir_all(cluster.dir(0).join("log")).unwrap();
+    fs::rename(fresh.join("log"), cluster.dir(0).join("log")).unwrap();
+
+    let error = cluster.open(0).err().unwrap();
+    assert_eq!(error.code().0, "RY-STORE-010", "{error}");
+    assert!(!cluster.dir(0).join("JOINING").exists());
+}
