@@ -28,6 +28,8 @@ const REGION_BYTES: u64 = 1_600 << 10;
 const QUEUED_PAIRS: u64 = 600 * PAIRS_PER_WRITE;
 /// Pairs that are in the queue at a time.
 const QUEUE_LENGTH: u64 = 30 * PAIRS_PER_WRITE;
+/// The most regions with which the queue goes on.
+const QUEUE_REGIONS: usize = 8;
 
 const NO_ERROR: &str = "a client that repeats its writes sees no error";
 
@@ -103,7 +105,13 @@ pub async fn of_a_queue() {
         }
         let Some(oldest) = first.checked_sub(QUEUE_LENGTH) else { continue };
         queue.batch_delete(batch(oldest).map(|pair| pair.0).collect::<Vec<_>>()).await.expect(NO_ERROR);
-        let routes = placement.routes().await.unwrap();
+        // A new region may merge only after a second, and a quick machine makes many regions in that time. So the queue
+        // waits for the merges. Without them it would wait in vain.
+        let routes = until("merges keep the queue's regions few", async || {
+            let routes = placement.routes().await?;
+            if routes.len() <= QUEUE_REGIONS { Ok(routes) } else { Err(format!("{} regions are there", routes.len())) }
+        })
+        .await;
         most = most.max(routes.len());
         ends.extend(routes.into_iter().map(|route| route.descriptor.range.end));
     }
