@@ -52,7 +52,7 @@ struct Source {
 impl Source {
     fn new(path: PathBuf, text: &str) -> Self {
         let text = text.split("#[cfg(test)]").next().unwrap().split("#[test]").next().unwrap();
-        Self { path, text: with_gaps(&joined(text)) }
+        Self { path, text: with_gaps(&with_frozen_words(joined(text))) }
     }
 }
 
@@ -61,6 +61,15 @@ fn joined(text: &str) -> String {
     let mut parts = text.split("\\\n");
     let first = parts.next().unwrap().to_owned();
     parts.fold(first, |joined, part| joined + part.trim_start())
+}
+
+/// With the words of each constant of `types::frozen_words` that a message names.
+fn with_frozen_words(text: String) -> String {
+    let constants = std::fs::read_to_string(tools::root().join("components/base/types/src/frozen_words.rs")).unwrap();
+    let constants = constants
+        .lines()
+        .filter_map(|line| line.strip_prefix("pub const ")?.strip_suffix("\";")?.split_once(": &str = \""));
+    constants.fold(text, |text, (name, words)| text.replace(&format!("{{{name}}}"), words))
 }
 
 /// With a gap for each `{…}` that holds no other one.
