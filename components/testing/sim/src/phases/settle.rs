@@ -11,7 +11,7 @@ use region::{Inspector, RegionStatus, Role};
 use snapshot::MemoryFiles;
 use types::{KeyRange, PeerId, PeerRole, RegionId, Responder, StoreId};
 
-use crate::node::Part;
+use crate::node::{Part, Running};
 use crate::oversight::{scheduling, system};
 use crate::profiles::static_mode::admin;
 use crate::setup::rules::Wanted;
@@ -39,7 +39,9 @@ pub(crate) fn settle(simulation: &mut Simulation) -> Result<(), Wrong> {
     let mut nudge_at = simulation.world.now + NUDGE_INTERVAL;
     loop {
         simulation.directives.repair(&simulation.world);
-        let open = what_is_open(simulation)?.or_else(|| clock_ahead(&simulation.world));
+        let open = what_is_open(simulation)?
+            .or_else(|| clock_ahead(&simulation.world))
+            .or_else(|| resting_apply(&simulation.world));
         let Some(open) = open else { return Ok(()) };
         if simulation.world.now > deadline {
             return Err(format!("settling: after {} simulated seconds of peace {open}", SETTLE_BOUND.as_secs()));
@@ -57,6 +59,14 @@ pub(crate) fn settle(simulation: &mut Simulation) -> Result<(), Wrong> {
 fn clock_ahead(world: &World) -> Option<String> {
     let node = world.nodes.iter().find(|node| node.running().is_some() && node.cell.clock.lead() > LOOK_INTERVAL)?;
     Some(format!("the clock of store {} is ahead", node.store))
+}
+
+/// A fault may let a store apply nothing for many seconds. The heal does not wake an apply poller whose next round is
+/// planned for the end of that time. Until then the store falls behind, and the reads at its replicas may time out.
+fn resting_apply(world: &World) -> Option<String> {
+    let rests = |running: &Running| running.apply.iter().any(|turn| turn.free_at > world.now + LOOK_INTERVAL);
+    let node = world.nodes.iter().find(|node| node.running().is_some_and(rests))?;
+    Some(format!("an apply poller of store {} still rests", node.store))
 }
 
 /// People let the coordinator repair the regions.
@@ -292,6 +302,21 @@ mod tests {
         for wrong in [&[("", "k")][..], &[("a", "")], &[("", "k"), ("l", "")], &[("", "l"), ("k", "")], &[]] {
             assert!(gap(wrong).is_some(), "{wrong:?}");
         }
+    }
+
+    #[test]
+    fn a_cluster_has_not_settled_while_an_apply_poller_rests_beyond_the_heal() -> Result<(), Wrong> {
+        let _guard = runtime::clock::simulate();
+        let mut simulation = calm::settled(calm::shape(1), WayIn::Init);
+        let rest = Duration::from_secs(30);
+        let end = simulation.world.now + rest;
+        crate::faults::rest_apply(&mut simulation.world, 0, rest);
+        // The coordinator writes every few seconds, so the store gets work, and plans it for the end of its rest.
+        simulation.pass(rest / 3)?;
+        simulation.heal();
+        settle(&mut simulation)?;
+        assert!(simulation.world.now + LOOK_INTERVAL >= end);
+        Ok(())
     }
 
     #[test]
