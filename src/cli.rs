@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::commands::{cert, coordinator, explain, manual, process_args, server};
+use crate::commands::{Failure, cert, coordinator, explain, manual, process_args, server};
 use crate::{bench, ctl, hints, playground};
 
 /// A distributed key-value store with transactions, for Rust programs and for the clients of etcd and TiKV.
@@ -75,7 +75,11 @@ pub fn run() -> ExitCode {
         Command::Ctl(args) => {
             let source = matches.subcommand_matches("ctl").and_then(|ctl| ctl.value_source("timeout"));
             let has_timeout = source == Some(ValueSource::CommandLine);
-            ctl::run(&ctl::CtlArgs { has_timeout, ..args }).map_err(Into::into)
+            let args = ctl::CtlArgs { has_timeout, ..args };
+            ctl::run(&args).map_err(|error| {
+                let remedies = if args.json { error.remedies() } else { Vec::new() };
+                Failure::from(error).with_remedies(remedies)
+            })
         }
         Command::Bench(args) => bench::run(&args),
         Command::Cert(args) => cert::run(&args),
@@ -89,8 +93,9 @@ pub fn run() -> ExitCode {
             if is_export {
                 ctl::mark_failed_export();
             }
-            hints::tell(&format!("raftyard: {failure}"));
-            if io::stderr().is_terminal() && matches.subcommand_name() != Some("explain") {
+            let is_terminal = io::stderr().is_terminal();
+            hints::tell(&format!("raftyard: {}", if is_terminal { failure.to_string() } else { failure.line() }));
+            if is_terminal && matches.subcommand_name() != Some("explain") {
                 let program = hints::program(&io::stderr());
                 eprintln!("For the cause and the remedy: {program} explain {}", failure.codes().join(" "));
             }

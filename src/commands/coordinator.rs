@@ -2,10 +2,10 @@
 
 use clap::Args;
 use observe::Registry;
-use server::CoordinatorNode;
 use server::cluster::RecoverFrom;
 use server::config::Config;
 use server::data_dir::role::NodeRole;
+use server::{CoordinatorNode, Survivors};
 use slog::{error, info};
 use types::ErrorCode;
 
@@ -89,6 +89,7 @@ pub fn run(args: &CoordinatorArgs) -> Result<(), Failure> {
         failure: CoordinatorNode::failure,
         has_caught_up: |_| true,
         greeting: greeting::of_coordinator,
+        remedies: |setback, config| setback.remedies(&config.coordinator.data_dir, Survivors::Stores),
         config: config.clone(),
     };
     let start = {

@@ -4,9 +4,10 @@ use std::fmt;
 use std::process::ExitCode;
 
 use observe::LogError;
+use serde_json::json;
 use server::NodeError;
 use server::config::ConfigError;
-use types::ErrorCode;
+use types::{ErrorCode, Remedy};
 
 /// The program was used or configured wrongly.
 pub const STATUS_USAGE: u8 = 2;
@@ -20,12 +21,13 @@ pub struct Failure {
     message: String,
     code: ErrorCode,
     status: u8,
+    remedies: Vec<Remedy>,
 }
 
 impl Failure {
     /// Something did not work.
     pub fn failed(message: impl fmt::Display, code: ErrorCode) -> Self {
-        Self { message: one_line(&message.to_string()), code, status: STATUS_FAILED }
+        Self { message: one_line(&message.to_string()), code, status: STATUS_FAILED, remedies: Vec::new() }
     }
 
     /// The configuration is wrong, or does not fit the data. Another start would end in the same way.
@@ -36,6 +38,16 @@ impl Failure {
     /// Something did not work, and the program ends with a status that says what kind of thing.
     pub fn with_status(message: impl fmt::Display, code: ErrorCode, status: u8) -> Self {
         Self { status, ..Self::failed(message, code) }
+    }
+
+    /// The same, with the steps that an operator can take.
+    pub fn with_remedies(self, remedies: Vec<Remedy>) -> Self {
+        Self { remedies, ..self }
+    }
+
+    /// The line for a program or a log. If there are remedies, it ends with ` remedies=` and their JSON.
+    pub fn line(&self) -> String {
+        if self.remedies.is_empty() { self.to_string() } else { format!("{self} remedies={}", json!(self.remedies)) }
     }
 
     /// Both in one line, with the code and the status of the first.
@@ -88,6 +100,10 @@ impl From<LogError> for Failure {
     fn from(error: LogError) -> Self {
         let code = ErrorCode("RY-CLI-001");
         match &error {
+            LogError::Open { source, .. } if source.kind() == std::io::ErrorKind::StorageFull => {
+                let space = Remedy::FreeSpace { store: None, bytes: Remedy::SOME_SPACE_BYTES };
+                Self::failed(error, code).with_remedies(vec![space])
+            }
             LogError::Open { source, .. } if may_pass(source) => Self::failed(error, code),
             _ => Self::configuration(error, code),
         }

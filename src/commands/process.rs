@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use observe::Logging;
 use runtime::spawn::{Spawner, ThreadSpawner};
-use server::NodeError;
 use server::config::Config;
+use server::{NodeError, Setback};
 use slog::error;
 use tokio::sync::oneshot;
 use tokio::time::{interval, sleep, timeout};
-use types::ErrorCode;
+use types::{ErrorCode, Remedy};
 
 use super::signals::Signals;
 use super::{Failure, greeting};
@@ -38,7 +38,9 @@ pub struct Observed<N> {
     pub has_caught_up: fn(&N) -> bool,
     /// The line that says how to connect.
     pub greeting: fn(&N, &Config) -> String,
-    /// The settings for that line.
+    /// What an operator can do about a failed start.
+    pub remedies: fn(&Setback, &Config) -> Vec<Remedy>,
+    /// The settings for that line, and for the remedies.
     pub config: Config,
 }
 
@@ -104,7 +106,11 @@ fn run_started<N: Send + 'static>(
     });
     let node = match started {
         None => return Ok(None),
-        Some(Ok(node)) => node?,
+        Some(Ok(Ok(node))) => node,
+        Some(Ok(Err(error))) => {
+            let remedies = Setback::of(&error).map(|setback| (observed.remedies)(&setback, &observed.config));
+            return Err(Failure::from(error).with_remedies(remedies.unwrap_or_default()));
+        }
         Some(Err(_)) => return Err(Failure::failed("the start panicked: see above", ErrorCode("RY-CLI-005"))),
     };
     let end = waiting.block_on(async {

@@ -6,10 +6,10 @@ use clap::Args;
 use server::config::Config;
 use server::data_dir::role::NodeRole;
 use server::process::{AfterFailure, OnDamage};
-use server::{NodeError, StoreNode};
+use server::{NodeError, Setback, StoreNode, Survivors};
 use slog::{Logger, error, info};
 use store::StopProgress;
-use types::ErrorCode;
+use types::{ErrorCode, Remedy};
 
 use super::api::Api;
 use super::process::{NodeEnd, Observed, listen, run_node};
@@ -97,6 +97,7 @@ pub fn run(args: &ServerArgs) -> Result<(), Failure> {
         failure: StoreNode::failure,
         has_caught_up: StoreNode::has_caught_up,
         greeting: greeting::of_store,
+        remedies,
         config: config.clone(),
     };
     let signals = listen(&logging)?;
@@ -117,14 +118,22 @@ pub fn run(args: &ServerArgs) -> Result<(), Failure> {
         };
         error!(logger, "the store cannot go on"; "reason" => &reason);
         let next = node.after_failure(&config);
+        let remedies = node.setback().map(|setback| remedies(&setback, &config)).unwrap_or_default();
         node.kill();
         let message = format!("the store cannot go on: {reason}");
         match next {
-            AfterFailure::Exit => return Err(Failure::failed(message, STORE_FAILED)),
-            AfterFailure::ExitForGood => return Err(Failure::configuration(message, STORE_FAILED)),
+            AfterFailure::Exit => return Err(Failure::failed(message, STORE_FAILED).with_remedies(remedies)),
+            AfterFailure::ExitForGood => {
+                return Err(Failure::configuration(message, STORE_FAILED).with_remedies(remedies));
+            }
             AfterFailure::Start(next) => on_damage = next,
         }
     }
+}
+
+fn remedies(setback: &Setback, config: &Config) -> Vec<Remedy> {
+    let survivors = if config.server.single { Survivors::None } else { Survivors::Replicas };
+    setback.remedies(&config.server.data_dir, survivors)
 }
 
 fn log_progress(logger: &Logger, progress: StopProgress) {

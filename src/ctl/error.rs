@@ -8,8 +8,9 @@ pub use client::admin::Whom;
 use client::feed::FeedError;
 use client::{ClientError, PdError};
 use coordinator::recovery::RecoverError;
+use overview::problem::Kind;
 use types::limits::MAX_VALUE_BYTES;
-use types::{ClusterKind, ErrorCode, RequestError, StoreId};
+use types::{ClusterKind, ErrorCode, Remedy, RequestError, StoreId};
 
 use super::keys::KeyError;
 use super::rule_file::RuleFileError;
@@ -225,6 +226,21 @@ impl CtlError {
             Self::Standby(standby::Error::Failed(_)) => "RY-CTL-101",
             Self::StandbyDiffers => "RY-CTL-102",
         })
+    }
+
+    /// The steps against this error. Most errors have none: they are the caller's own, or `ctl health` has the steps.
+    pub fn remedies(&self) -> Vec<Remedy> {
+        match self {
+            // This refusal names its stores only in words.
+            Self::Client(ClientError::DiskFull { .. }) => {
+                vec![Remedy::DeleteKeys { prefix: String::new() }, Remedy::inspect(Kind::DiskFull.page())]
+            }
+            Self::Txn(txn::Error::Request(RequestError::DiskFull { stores, .. })) => {
+                let free = |store: &StoreId| Remedy::FreeSpace { store: Some(*store), bytes: Remedy::SOME_SPACE_BYTES };
+                stores.iter().map(free).chain([Remedy::DeleteKeys { prefix: String::new() }]).collect()
+            }
+            _ => Vec::new(),
+        }
     }
 
     /// Whether the cluster is down or starts, so that a later try may succeed.

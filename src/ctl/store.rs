@@ -251,8 +251,11 @@ mod tests {
             assert!(shown.contains(part), "{part} is missing in\n{shown}");
         }
         assert!(!shown.contains("draining"));
-        let waiting =
-            vec![DrainWait { regions: 4, because: "the other stores are low on space".to_owned(), needs_people: None }];
+        let waiting = vec![DrainWait {
+            regions: 4,
+            because: "the other stores are low on space".to_owned(),
+            ..DrainWait::default()
+        }];
         let leaving = Store { draining: Some(Draining { regions: 7, moving: 2, waiting }), ..store() };
         let expected = "2 of 7 regions on their way; 4 wait: the other stores are low on space";
         assert!(one(&leaving, None, 63_000).ends_with(expected), "{}", one(&leaving, None, 63_000));

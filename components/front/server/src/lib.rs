@@ -32,6 +32,8 @@ pub mod embedded;
 mod error;
 pub mod http;
 pub mod process;
+mod setback;
 
 pub use error::NodeError;
 pub use process::{CoordinatorNode, StoreNode};
+pub use setback::{Setback, Survivors};

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use types::range::HexKey;
-use types::{PeerRole, RegionDescriptor, RegionEpoch, RegionId, StoreId, hex};
+use types::{PeerRole, RegionDescriptor, RegionEpoch, RegionId, Remedy, StoreId, hex};
 
 use crate::collection::Collection;
 use crate::condition::RegionCondition;
@@ -72,8 +72,12 @@ pub struct Repair {
     /// `draining`, `scrubbing`, `rebuilding`, `waiting` or `needs-operator`. For a day, the new store has `rebuilt`,
     /// or the removed one `drained`.
     pub state: String,
-    /// One sentence about the store, with the next step.
+    /// Words about the store, with the next step.
     pub detail: String,
+    /// The same without the next step. An earlier release tells neither this nor remedies.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub finding: Option<String>,
+    pub remedies: Vec<Remedy>,
 }
 
 /// How the emptying of a store stands, in regions.
@@ -96,6 +100,10 @@ pub struct DrainWait {
     pub because: String,
     /// Whether the wait lasts until people act. An earlier release does not say.
     pub needs_people: Option<bool>,
+    /// The reason without its advice. An earlier release tells neither this nor remedies.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub finding: Option<String>,
+    pub remedies: Vec<Remedy>,
 }
 
 /// Who a store is.
@@ -126,6 +134,13 @@ pub struct StoreIdentity {
     pub last_heartbeat: u64,
     /// Its labels, by which replicas are kept apart.
     pub labels: Vec<Label>,
+}
+
+impl StoreIdentity {
+    /// The value of one of its labels.
+    pub fn label(&self, key: &str) -> Option<&str> {
+        self.labels.iter().find(|label| label.key == key).map(|label| label.value.as_str())
+    }
 }
 
 /// A label.

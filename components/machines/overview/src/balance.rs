@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 use types::{KeyRange, StoreId};
 
-use crate::answers::HexBytes;
+use crate::answers::{HexBytes, Store};
 
 /// The schedulers, the stores as the schedulers see them, and the rules.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
@@ -164,6 +164,24 @@ pub struct Constraint {
     /// The values of `in` and `notIn`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub values: Vec<String>,
+}
+
+impl Constraint {
+    /// Whether a store passes the test.
+    pub(crate) fn is_met_by(&self, store: &Store) -> bool {
+        self.allows(store.store.label(&self.key))
+    }
+
+    /// Whether a value of the label passes the test. `None` stands for a missing label.
+    pub(crate) fn allows(&self, value: Option<&str>) -> bool {
+        let is_listed = value.is_some_and(|value| self.values.iter().any(|listed| listed.eq_ignore_ascii_case(value)));
+        match self.op {
+            Op::In => is_listed,
+            Op::NotIn => !is_listed,
+            Op::Exists => value.is_some(),
+            Op::NotExists => value.is_none(),
+        }
+    }
 }
 
 /// The test of a constraint.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use types::{Instant, KeyRange, StoreId};
 
-use crate::answers::{Draining, Operator, Region, Store, StoreNow};
+use crate::answers::{DrainWait, Draining, Operator, Region, Store, StoreNow};
 use crate::hosting::Mode;
 use crate::owners;
 use crate::poll::{HANGS_MS, PendingFinding, Poll};
@@ -233,12 +233,11 @@ fn evictions(poll: &Poll) -> impl Iterator<Item = PendingFinding> {
 }
 
 /// Why regions cannot leave a store that is drained or lost, until people act.
-pub(crate) fn obstacle(store: &Store) -> Option<&str> {
+pub(crate) fn obstacle(store: &Store) -> Option<&DrainWait> {
     let Draining { moving, waiting, .. } = store.draining.as_ref().or(store.replacing.as_ref())?;
     // An earlier release gives the reason in words alone. Its limit for each minute is the normal reason to wait.
     let guess = |because: &str| *moving == 0 && !because.contains("schedule.store-limit");
-    let lasting = waiting.iter().find(|wait| wait.needs_people.unwrap_or_else(|| guess(&wait.because)));
-    lasting.map(|wait| wait.because.as_str())
+    waiting.iter().find(|wait| wait.needs_people.unwrap_or_else(|| guess(&wait.because)))
 }
 
 fn stands_still(poll: &Poll, operator: &Operator) -> bool {

@@ -29,18 +29,39 @@ impl<'a> Locations<'a> {
         Self { poll, of_store, zones }
     }
 
-    /// Whether two voters share a location at the isolation level. As for placement, a store without a label may be
-    /// anywhere.
+    /// Whether two voters share a location at the isolation level.
     pub(crate) fn breaks_level(&self, region: &Region) -> bool {
-        let settings = &self.poll.settings;
-        let Some(level) = settings.location_labels.iter().position(|label| *label == settings.isolation_level) else {
+        if self.poll.settings.isolation_level.is_empty() {
             return false;
+        }
+        let voters = Vec::from_iter(voters(region));
+        let is_near = |(place, one): (usize, &u64)| voters[..place].iter().any(|other| !self.keeps_level(*one, *other));
+        voters.iter().enumerate().any(is_near)
+    }
+
+    /// Whether the isolation level lets two stores have voters of one region. As for placement, a store without a label
+    /// may be anywhere.
+    pub(crate) fn keeps_level(&self, one: u64, other: u64) -> bool {
+        let settings = &self.poll.settings;
+        let level = settings.location_labels.iter().position(|label| *label == settings.isolation_level);
+        let (Some(level), Some(one), Some(other)) = (level, self.of_store.get(&one), self.of_store.get(&other)) else {
+            return true;
         };
-        let differ = |one: &Location, other: &Location| {
-            one[..=level].iter().zip(other).any(|(one, other)| one.is_some() && other.is_some() && one != other)
-        };
-        let voters: Vec<&Location> = voters(region).filter_map(|store| self.of_store.get(&store)).collect();
-        voters.iter().enumerate().any(|(place, one)| voters[..place].iter().any(|other| !differ(one, other)))
+        one[..=level].iter().zip(other).any(|(one, other)| one.is_some() && other.is_some() && one != other)
+    }
+
+    /// The zone of a store.
+    pub(crate) fn zone(&self, store: u64) -> Option<&String> {
+        self.of_store.get(&store)?.first()?.as_ref()
+    }
+
+    /// All zones that have or had a store, each with how many of these voters it has. The emptiest zone comes first.
+    pub(crate) fn zones_by_voters(&self, voters: &[u64]) -> Vec<(usize, String)> {
+        let Some(key) = self.poll.settings.location_labels.first() else { return Vec::new() };
+        let stores = self.poll.stores.iter().chain(&self.poll.removed);
+        let zones = stores.filter_map(|store| store.store.label(key)).map(str::to_ascii_lowercase);
+        let count = |zone: String| (voters.iter().filter(|voter| self.zone(**voter) == Some(&zone)).count(), zone);
+        Vec::from_iter(BTreeSet::from_iter(zones.map(count)))
     }
 
     /// Whether a region has its majority in one zone. A rule that chooses zones is a decision, and no problem.
@@ -53,13 +74,13 @@ impl<'a> Locations<'a> {
 
     /// Whether most of several voters are in one zone. A cluster that has only one zone cannot do better.
     pub(crate) fn are_mostly_in_zone(&self, voters: &[u64]) -> bool {
-        let zones = || voters.iter().filter_map(|store| self.of_store.get(store)?.first()?.as_ref());
+        let zones = || voters.iter().filter_map(|store| self.zone(*store));
         let has_majority = |zone: &String| 2 * zones().filter(|other| *other == zone).count() > voters.len();
         self.zones > 1 && voters.len() > 1 && zones().any(has_majority)
     }
 }
 
 /// The stores of the voters that stay. A move within a zone has two voters there for a moment.
-fn voters(region: &Region) -> impl Iterator<Item = u64> {
+pub(crate) fn voters(region: &Region) -> impl Iterator<Item = u64> {
     region.peers.iter().filter(|peer| !peer.is("learner") && !peer.is("demotingvoter")).map(|peer| peer.store_id)
 }

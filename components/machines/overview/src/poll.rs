@@ -44,8 +44,8 @@ pub struct Poll {
     pub settings: Settings,
     /// The schedulers and the rules.
     pub balance: Balance,
-    /// The stores that have lately left because of damage.
-    pub drained: Vec<Store>,
+    /// The stores that were removed from the cluster.
+    pub removed: Vec<Store>,
     /// The stores of the cluster.
     pub stores: Vec<Store>,
     /// What the stores say themselves.
@@ -179,6 +179,8 @@ pub struct Settings {
     pub replicas: Option<usize>,
     /// The setting that keeps all repairs from beginning.
     pub halted_by: Option<&'static str>,
+    /// The used part of a disk from which its store gets no new replica.
+    pub low_space_ratio: Option<f64>,
     /// The labels that name a store's location, the widest first.
     pub location_labels: Vec<String>,
     /// The one of them whose value two replicas must not share; empty for none.

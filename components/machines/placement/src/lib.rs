@@ -30,7 +30,7 @@
 //! 3. [`policy`]: rules for key ranges, evictions, slow stores and pauses.
 //! 4. `plan`: which store is fit for a peer, and which steps lead from one membership to another.
 //! 5. `checker`, [`admin`] and `scheduler`: the three sources of operators. `evidence` says when they may begin.
-//! 6. [`machine`], then [`drain`], `repairs` and `scheduling`, which tell people how the work goes.
+//! 6. [`machine`], then [`drain`], `repairs`, `remedies` and `scheduling`, which tell people how the work goes.
 
 pub mod admin;
 mod checker;
@@ -41,6 +41,7 @@ pub mod machine;
 pub mod operator;
 mod plan;
 pub mod policy;
+mod remedies;
 mod repairs;
 mod scheduler;
 mod scheduling;

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use types::RegionId;
 
 use crate::error::{NodeError, is_store_damage};
+use crate::setback::Setback;
 
 /// The kinds of failure that change what the process does next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +27,7 @@ pub(super) struct NodeObserver {
     observers: Vec<Arc<dyn StoreObserver>>,
     failure: watch::Sender<Option<String>>,
     cause: OnceLock<Cause>,
+    setback: OnceLock<Option<Setback>>,
     logger: Logger,
 }
 
@@ -36,7 +38,7 @@ impl NodeObserver {
         logger: Logger,
     ) -> (Arc<Self>, watch::Receiver<Option<String>>) {
         let (failure, failed) = watch::channel(None);
-        (Arc::new(Self { observers, failure, cause: OnceLock::new(), logger }), failed)
+        (Arc::new(Self { observers, failure, cause: OnceLock::new(), setback: OnceLock::new(), logger }), failed)
     }
 
     /// The kind of the first failure.
@@ -44,9 +46,15 @@ impl NodeObserver {
         self.cause.get().copied()
     }
 
+    /// What the first failure means for an operator.
+    pub(super) fn setback(&self) -> Option<Setback> {
+        self.setback.get()?.clone()
+    }
+
     /// Waits for an error, and has the process end with it.
     pub(super) async fn fail_with(self: Arc<Self>, error: impl Future<Output = NodeError>) {
         let error = error.await;
+        self.setback.get_or_init(|| Setback::of(&error));
         self.cause.get_or_init(|| match error {
             NodeError::Copy { .. } => Cause::Copy,
             NodeError::Removed { .. } => Cause::Removed,
@@ -89,6 +97,7 @@ impl StoreObserver for NodeObserver {
 
     fn store_failed(&self, error: &StoreError) {
         self.observers.iter().for_each(|observer| observer.store_failed(error));
+        self.setback.get_or_init(|| Setback::of_store(error));
         self.cause.get_or_init(|| if is_store_damage(error) { Cause::Damage } else { Cause::Other });
         self.failure.send_replace(Some(format!("{} ({})", error, error.code())));
     }

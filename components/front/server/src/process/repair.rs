@@ -15,6 +15,7 @@ use crate::config::Config;
 use crate::data_dir::identity::Identity;
 use crate::data_dir::{copy, damaged};
 use crate::error::NodeError;
+use crate::setback::Setback;
 
 /// What a start does about damage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,6 +70,11 @@ impl StoreNode {
             }
             started => started,
         }
+    }
+
+    /// What the store's [`failure`](Self::failure) means for an operator.
+    pub fn setback(&self) -> Option<Setback> {
+        self.started.role.observer.setback()
     }
 
     /// What follows the store's [`failure`](Self::failure).

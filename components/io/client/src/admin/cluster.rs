@@ -191,11 +191,11 @@ impl AdminClient {
         Ok(stores)
     }
 
-    /// The stores that have lately left because of damage.
-    pub(super) async fn drained_stores(&self) -> Result<Vec<Store>, AskError> {
+    /// The stores that were removed from the cluster.
+    pub(super) async fn removed_stores(&self) -> Result<Vec<Store>, AskError> {
         let Some(answer) = self.pd_if_known("/stores?state=2").await? else { return Ok(Vec::new()) };
         let Stores { stores, .. } = read(Whom::Pd, answer)?;
-        Ok(stores.into_iter().filter(Store::is_drained).collect())
+        Ok(stores)
     }
 
     /// pd-server and earlier releases list stores without the id of their cluster.
@@ -414,6 +414,7 @@ fn settings(config: &Value) -> Settings {
     Settings {
         replicas: replication["max-replicas"].as_u64().map(|count| count as usize),
         halted_by,
+        low_space_ratio: schedule["low-space-ratio"].as_f64(),
         location_labels: text("location-labels")
             .split(',')
             .filter(|label| !label.is_empty())

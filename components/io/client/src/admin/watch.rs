@@ -128,9 +128,9 @@ impl Poller {
             *known = (self.address_cache)();
         }
         let mut poll = Poll::default();
-        let (stores, drained, regions, operators, settings, balance, coordinator, hosting, gc, upgrade, ()) = tokio::join!(
+        let (stores, removed, regions, operators, settings, balance, coordinator, hosting, gc, upgrade, ()) = tokio::join!(
             self.cluster.stores(),
-            self.cluster.drained_stores(),
+            self.cluster.removed_stores(),
             self.regions_of_pd(),
             self.operators(),
             self.cluster.settings(),
@@ -173,7 +173,7 @@ impl Poller {
             Ok((regions, count)) => {
                 poll.probes.miss_lost_stores(known, &regions);
                 (poll.regions, poll.region_count) = (regions, count);
-                poll.drained = or_default(drained, "its removed stores", &mut poll);
+                poll.removed = or_default(removed, "its removed stores", &mut poll);
                 poll.operators = or_default(operators, "its operators", &mut poll);
                 poll.settings = or_default(settings, "its settings", &mut poll);
                 // Without the rules, the number of a region's replicas is not known.

@@ -66,8 +66,12 @@ pub struct RepairStatus {
     pub damage: Damage,
     /// The state: `draining`, `scrubbing`, `rebuilding`, `waiting`, `needs-operator`, `rebuilt` or `drained`.
     pub state: &'static str,
-    /// One sentence that explains the state, and names the next step.
+    /// The finding, followed by the remedies in words.
     pub detail: String,
+    /// The words that explain the state.
+    pub finding: String,
+    /// What people can do, the best step first. A repair that has ended may have none.
+    pub remedies: Vec<types::Remedy>,
 }
 
 /// Returns a copy of the damage whose texts are cut to `MAX_CAUSE_CHARS`.

@@ -12,7 +12,9 @@
 //! durable. A new leader of the coordinator learns the damage from heartbeats, and asks for new scrubs.
 //!
 //! Read this file first, then `step` (the decision), and then `quorums` (the evidence for the decision).
+//! `advice` has the words and the remedies for people.
 
+mod advice;
 mod quorums;
 mod step;
 
@@ -22,7 +24,7 @@ use std::time::Duration;
 use placement::Placement;
 use proto::coordinator::{Damage, Inquiry, Repair, Server, Soundness};
 use proto::pdpb::StoreStats;
-use types::{Instant, StoreId, Term, planted};
+use types::{Instant, Remedy, StoreId, Term, planted};
 
 use self::quorums::Evidence;
 use self::step::Step;
@@ -130,12 +132,12 @@ impl Repairs {
         let has_successor = |store| meta.rebuilds.get(&store).is_some_and(|rebuild| rebuild.successor.is_some());
         self.cases.retain(|store, _| meta.live_store(*store).is_ok() && !has_successor(*store));
         self.evidence.retain(|_, evidence| evidence.is_fresh(now));
-        let step = self.cases.get(&store).map(|case| &case.step);
+        let case = self.cases.get(&store);
         Repair {
             inquiry: self.inquiry(term, now),
-            may_rebuild: step == Some(&Step::Rebuild),
+            may_rebuild: case.is_some_and(|case| case.step == Step::Rebuild),
             replaced: set_aside.into_iter().filter(|old| facts.is_replaced(*old)).map(|old| old.0).collect(),
-            detail: step.map(|step| step.detail(store)).unwrap_or_default(),
+            detail: case.map(|case| self.status_at(facts, store, case, &case.step).detail).unwrap_or_default(),
         }
     }
 
@@ -168,31 +170,27 @@ impl Repairs {
 
     /// Returns the state of a store's repair for `raftyard ctl`, or the outcome of a repair that has lately ended.
     pub(crate) fn status(&self, facts: Facts<'_>, store: StoreId) -> Option<RepairStatus> {
-        let status = |damage: &Damage, state, detail| Some(RepairStatus { damage: damage.clone(), state, detail });
+        let status = |damage, state, finding, remedies| Some(RepairStatus::new(damage, state, finding, remedies));
         let rebuild = if facts.meta.live_store(store).is_ok() { facts.meta.rebuilds.get(&store) } else { None };
         let case = self.cases.get(&store);
         if let Some(RebuildRecord { successor: Some(successor), damage, .. }) = rebuild {
-            let rest = match facts.placement.cluster().peers(store) {
-                0 => "all replicas are copied: the old store is removed in a moment".to_owned(),
-                left => format!("{left} replicas are left to copy"),
-            };
-            let detail = format!("its server has joined as store {successor}, and {rest}");
-            return status(damage, "rebuilding", detail);
+            let finding = format!("its server has joined as store {successor}");
+            return status(damage, "rebuilding", finding, facts.placement.drain_remedies(facts.at.now, store));
         }
         if let Some(case) = case.filter(|case| !case.is_silent(facts.at.now)) {
-            return status(&case.damage, case.step.state(), case.step.detail(store));
+            return Some(self.status_at(facts, store, case, &case.step));
         }
         if let Some(damage) = case.map(|case| &case.damage).or(rebuild.map(|rebuild| &rebuild.damage)) {
-            return status(damage, "waiting", "its server does not report: start it".to_owned());
+            return status(damage, "waiting", "its server does not report".to_owned(), vec![Remedy::start(store)]);
         }
         let is_news = |it: &&RebuildRecord| it.stage == RebuildStage::Ended && it.age(facts.at.unix_ms) <= NOTICE;
         if let Some(own) = facts.meta.rebuilds.get(&store).filter(|own| own.successor.is_none()).filter(is_news) {
             let detail = "other stores have its replicas: check its disk before its server joins as a new store";
-            return status(&own.damage, "drained", detail.to_owned());
+            return status(&own.damage, "drained", detail.to_owned(), Vec::new());
         }
         let origin = facts.meta.origin_of(store).filter(is_news)?;
         let detail = format!("it has replaced the damaged store {} on the same disk: check that disk", origin.store);
-        status(&origin.damage, "rebuilt", detail)
+        status(&origin.damage, "rebuilt", detail, Vec::new())
     }
 }
 

@@ -125,9 +125,11 @@ impl Repairs {
     /// Checks that a person may order the rebuild of a store now. Returns the store's damage, or the text of the
     /// refusal.
     pub(crate) fn check_order(&self, facts: Facts<'_>, store: StoreId) -> Result<Damage, String> {
-        let refuse = |step: Step| format!("store {store} cannot be rebuilt now: {}", step.detail(store));
         let Some(case) = self.cases.get(&store) else {
             return Err(format!("store {store} reports no damage: start its server if it is off, and repeat this"));
+        };
+        let refuse = |step: Step| {
+            format!("store {store} cannot be rebuilt now: {}", self.status_at(facts, store, case, &step).detail)
         };
         if case.server.is_none() {
             return Err(refuse(Step::OnlyReports));
@@ -148,43 +150,5 @@ impl Step {
 
     pub(super) fn needs_proofs(&self) -> bool {
         matches!(self, Self::Scrubbing(_) | Self::Unconfirmed(_) | Self::Permit | Self::Rebuild)
-    }
-
-    pub(super) fn state(&self) -> &'static str {
-        match self {
-            Self::OnlyReports | Self::NeedsUpgrade | Self::NeedsOrder(_) => "needs-operator",
-            Self::Drain | Self::Draining => "draining",
-            Self::Halted | Self::Behind(_) | Self::Unheard | Self::NoQuorum(_) | Self::Unconfirmed(_) => "waiting",
-            Self::Scrubbing(_) => "scrubbing",
-            Self::Permit | Self::Rebuild => "rebuilding",
-        }
-    }
-
-    pub(super) fn detail(&self, store: StoreId) -> String {
-        match self {
-            Self::OnlyReports => format!(
-                "it cannot rebuild itself: add a store with an empty directory, and run `raftyard ctl store remove {store}`"
-            ),
-            Self::NeedsUpgrade => {
-                "a rebuild needs the end of the upgrade: run `raftyard ctl upgrade finish`".to_owned()
-            }
-            Self::NeedsOrder(reason) => format!("{reason}; `raftyard ctl store rebuild {store}` rebuilds it"),
-            Self::Drain | Self::Draining => {
-                "its replicas move to other stores; when it is removed, start its server with an empty directory"
-                    .to_owned()
-            }
-            Self::Halted => Obstacle::Halted.why().to_owned(),
-            Self::Behind(other) => format!("its rebuild waits until that of store {other} has ended"),
-            Self::Unheard => "its rebuild waits for regions without a leader: start the stores that are off".to_owned(),
-            Self::NoQuorum(region) => {
-                format!("region {region} has no quorum without it: start the stores that are off, or add a store")
-            }
-            Self::Scrubbing(other) => format!("its rebuild waits until store {other} has read all its own data"),
-            Self::Unconfirmed(region) => format!(
-                "its rebuild waits until region {region} has a quorum of whole replicas without it: see `raftyard ctl \
-                 region {region}`"
-            ),
-            Self::Permit | Self::Rebuild => "its server sets the data aside, and joins as a new store".to_owned(),
-        }
     }
 }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use types::StoreId;
+use types::{Remedy, StoreId};
 
-use super::{Kind, Problem, agree, capital, count, name};
+use super::{Kind, Problem, agree, capital, count, name, steps};
 use crate::balance::{Balance, SchedulerNow, StoreBalance};
 use crate::poll::{PendingFinding, Poll};
 
@@ -15,24 +15,29 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
     let balance = &poll.balance;
     let mut problems = Vec::new();
     let overloaded = stores(balance, |store| store.slowness == "overloaded");
-    problems.extend(of_stores(Kind::StoresOverloaded, &overloaded, || {
+    problems.extend(of_stores(Kind::StoresOverloaded, &overloaded, Vec::new, || {
         let is = agree(&overloaded, "is", "are");
         format!(
             "{is} slow. So many slow stores mean overload, and they keep their leaders. Lower the load, or add stores."
         )
     }));
     let shedding = stores(balance, |store| store.is_shedding);
-    problems.extend(of_stores(Kind::StoreSheds, &shedding, || {
-        let sheds = agree(&shedding, "sheds", "shed");
-        format!("{sheds} replicas for lack of space, as far as other stores have room. Free space, or add a store.")
-    }));
+    problems.extend(of_stores(
+        Kind::StoreSheds,
+        &shedding,
+        || steps::space(poll, &shedding),
+        || {
+            let sheds = agree(&shedding, "sheds", "shed");
+            format!("{sheds} replicas for lack of space, as far as other stores have room.")
+        },
+    ));
     if balance.unfit_regions > 0 {
         let text = format!(
             "No store fits the rule of {}: the replicas stay where they are. The rule needs stores with the labels that \
              `raftyard ctl rule show` names, which are up and have free space. Add such a store, or change the rule.",
             count(balance.unfit_regions, "region")
         );
-        problems.push(Problem::new(Kind::RuleUnmet, text));
+        problems.push(Problem::new(Kind::RuleUnmet, text, []));
     }
     if let Some(misplaced) = balance.misplaced_coordinator.filter(|misplaced| !misplaced.will_move) {
         let text = format!(
@@ -40,14 +45,16 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
              store with these labels can take it. Start or add such a store, or change the rule.",
             misplaced.store_id
         );
-        problems.push(Problem::of_store(Kind::RuleUnmet, StoreId(misplaced.store_id), text));
+        problems.push(Problem::of_store(Kind::RuleUnmet, StoreId(misplaced.store_id), text, []));
     }
     for finding in &poll.lasting {
         if let PendingFinding::Eviction(store, leaders) = *finding {
             let leaders = count(leaders, "region");
             let why = balance.eviction_obstacle();
             let text = format!("Store {store} is evicted, and still leads {leaders}: {why}.");
-            problems.push(Problem::of_store(Kind::EvictionStalled, store, text));
+            let resume =
+                balance.evictor().filter(|evictor| evictor.is_paused).map(|_| Remedy::run("scheduler resume evict"));
+            problems.push(Problem::of_store(Kind::EvictionStalled, store, text, resume));
         }
     }
     if let Some(seconds) = balance.waiting_seconds.filter(|seconds| *seconds >= WAITING_SECONDS) {
@@ -56,7 +63,7 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
              Look for regions without a leader, and for stores that do not reach the coordinator.",
             seconds / 60
         );
-        problems.push(Problem::new(Kind::SchedulersWait, text));
+        problems.push(Problem::new(Kind::SchedulersWait, text, steps::reach_all(poll)));
     }
     problems
 }
@@ -104,7 +111,12 @@ fn stores(balance: &Balance, is_meant: impl Fn(&StoreBalance) -> bool) -> BTreeS
 }
 
 /// A sentence that begins with the stores, if there are any.
-fn of_stores(kind: Kind, stores: &BTreeSet<u64>, rest: impl FnOnce() -> String) -> Option<Problem> {
+fn of_stores(
+    kind: Kind,
+    stores: &BTreeSet<u64>,
+    steps: impl FnOnce() -> Vec<Remedy>,
+    rest: impl FnOnce() -> String,
+) -> Option<Problem> {
     let text = || format!("{} {}", capital(&name("store", stores)), rest());
-    (!stores.is_empty()).then(|| Problem::new(kind, text()).of_stores(stores))
+    (!stores.is_empty()).then(|| Problem::new(kind, text(), steps()).of_stores(stores))
 }

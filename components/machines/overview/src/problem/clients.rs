@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Kind, Problem, agree, name};
+use super::{Kind, Problem, agree, name, steps};
 use crate::poll::{PendingFinding, Poll};
 
 pub(super) fn find(poll: &Poll) -> Vec<Problem> {
@@ -14,11 +14,11 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
         let stores: BTreeSet<u64> = refusals().map(|(store, _)| store.0).collect();
         let text =
             format!("A new client cannot connect at {}. GetMembers at store {first}: {cause}.", name("store", &stores));
-        problems.push(Problem::new(Kind::ClientsRefused, text).of_stores(&stores));
+        problems.push(Problem::new(Kind::ClientsRefused, text, steps::reach_all(poll)).of_stores(&stores));
     }
     if let Some(cause) = trial.failure.as_ref().filter(|_| poll.lasting.contains(&PendingFinding::Client)) {
-        problems
-            .push(Problem::new(Kind::ClientsRefused, format!("The coordinator does not serve a new client: {cause}.")));
+        let text = format!("The coordinator does not serve a new client: {cause}.");
+        problems.push(Problem::new(Kind::ClientsRefused, text, steps::reach_all(poll)));
     }
     problems.extend(membership_lists(poll));
     problems
@@ -37,5 +37,5 @@ fn membership_lists(poll: &Poll) -> Option<Problem> {
         agree(&servers, "lacks", "lack"),
         name("store", &stores)
     );
-    (!servers.is_empty()).then(|| Problem::new(Kind::MembershipDiffers, text).of_stores(&servers))
+    (!servers.is_empty()).then(|| Problem::new(Kind::MembershipDiffers, text, []).of_stores(&servers))
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use types::StoreId;
 
-use super::{Kind, Problem, agree, capital, count, name, time};
+use super::{Kind, Problem, agree, capital, count, name, steps, time};
 use crate::collection::{Barrier, Owner};
 use crate::poll::Poll;
 use crate::summary::RegionSummary;
@@ -59,9 +59,10 @@ fn standstill(poll: &Poll, summary: &RegionSummary, unix_ms: u64) -> Option<Prob
         return None;
     }
     let causes = causes(poll, unplanned, &unavailable).join(" ");
+    let steps = if unavailable.is_empty() { Vec::new() } else { steps::reach_all(poll) };
     let behind = time(points.age_seconds.unwrap_or(serving));
     let text = format!("The GC safe point is stuck: old versions of the last {behind} are kept. {causes}");
-    Some(Problem::new(Kind::SafePointStill, text).of_regions(&unavailable))
+    Some(Problem::new(Kind::SafePointStill, text, steps).of_regions(&unavailable))
 }
 
 /// At least one sentence.
@@ -108,14 +109,14 @@ fn held_by(barrier: &Barrier) -> String {
 fn failing_gc(poll: &Poll) -> impl Iterator<Item = Problem> {
     poll.collections().filter_map(|(store, collection)| {
         let text = format!("Store {store} cannot delete old versions: {}.", collection.last_gc_error.as_ref()?);
-        Some(Problem::of_store(Kind::SweepsFail, StoreId(store), text))
+        Some(Problem::of_store(Kind::SweepsFail, StoreId(store), text, []))
     })
 }
 
 fn stuck_etcd_ports(poll: &Poll) -> impl Iterator<Item = Problem> {
     poll.collections().filter_map(|(store, collection)| {
         let text = format!("The etcd port of store {store} is stuck: {}.", collection.etcd_trouble.as_ref()?);
-        Some(Problem::of_store(Kind::EtcdStuck, StoreId(store), text))
+        Some(Problem::of_store(Kind::EtcdStuck, StoreId(store), text, steps::reach_all(poll)))
     })
 }
 
@@ -126,7 +127,7 @@ fn late_reapers(poll: &Poll) -> impl Iterator<Item = Problem> {
                 "Store {store} is behind with the expiry of key leases: {}.",
                 collection.lease_trouble.as_ref()?
             );
-            Some(Problem::of_store(Kind::KeyLeasesStay, StoreId(store), text))
+            Some(Problem::of_store(Kind::KeyLeasesStay, StoreId(store), text, []))
         })
         .chain(differing_lease_prefixes(poll))
 }
@@ -139,7 +140,7 @@ fn differing_lease_prefixes(poll: &Poll) -> Option<Problem> {
         "Store {one} has the txn.lease-prefix {first:?}, and store {other} has {second:?}. So two clients can hold one \
          lock: give all stores the same prefix, and restart the clients."
     );
-    Some(Problem::new(Kind::KeyLeasesStay, text).of_stores(&[one, other].into()))
+    Some(Problem::new(Kind::KeyLeasesStay, text, []).of_stores(&[one, other].into()))
 }
 
 fn stale_locks(poll: &Poll) -> Option<Problem> {
@@ -154,5 +155,5 @@ fn stale_locks(poll: &Poll) -> Option<Problem> {
             name("region", &regions)
         )
     };
-    (locks > 0).then(|| Problem::new(Kind::StaleLocks, text()).of_regions(&regions))
+    (locks > 0).then(|| Problem::new(Kind::StaleLocks, text(), []).of_regions(&regions))
 }

@@ -1,11 +1,14 @@
 //! A coordinator that does not answer, and the voters of a hosted coordinator.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use types::StoreId;
+use types::{Remedy, StoreId};
 
+use super::steps::{self, Places};
 use super::{Kind, Problem, agree, count, last_resort, name};
+use crate::answers::Region;
 use crate::hosting::{Clock, Mode};
+use crate::isolation::{Locations, voters};
 use crate::poll::Poll;
 
 pub(super) fn find(poll: &Poll) -> Vec<Problem> {
@@ -17,7 +20,7 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
     }
     let Some(serving) = &poll.hosting.serving else {
         let text = "The store that leads the coordinator did not report its voters: `raftyard ctl coordinator` names the store.";
-        return vec![Problem::new(Kind::NotChecked, text.to_owned())];
+        return vec![Problem::new(Kind::NotChecked, text.to_owned(), [])];
     };
     let copies = (!serving.is_ready).then(|| awaits_copies(poll));
     let clocks = serving.clocks.iter().map(clock);
@@ -30,17 +33,18 @@ fn outage(poll: &Poll, error: &str) -> Problem {
         return Problem::new(
             Kind::NotChecked,
             format!("The caller may not examine the cluster: {error}. It needs the role raftyard:monitor."),
+            [],
         );
     }
     let hosting = &poll.hosting;
     if hosting.mode == Mode::Empty {
         let text = "This server has joined no cluster. For a new cluster, start all seeds of --join and run `raftyard ctl init` \
                     once. If the cluster exists, start its other stores, and check --join.";
-        return Problem::new(Kind::NotFounded, text.to_owned());
+        return Problem::new(Kind::NotFounded, text.to_owned(), []);
     }
     if let Some(addresses) = poll.coordinator.moved_to.as_ref().filter(|_| hosting.mode == Mode::Single) {
         let text = format!("This coordinator has moved into the stores: ask them with --pd {}.", addresses.join(","));
-        return Problem::new(Kind::PdSilent, text);
+        return Problem::new(Kind::PdSilent, text, []);
     }
     if hosting.mode == Mode::Single || hosting.serving.is_some() {
         // Without an answer of a store, the cluster may be down, or the caller may have made a mistake.
@@ -51,36 +55,36 @@ fn outage(poll: &Poll, error: &str) -> Problem {
                 "The coordinator does not answer ({error}). Transactions and new clients wait, and no region is moved."
             )
         };
-        return Problem::new(Kind::PdSilent, text);
+        return Problem::new(Kind::PdSilent, text, []);
     }
     let voters: BTreeSet<u64> = hosting.voters.iter().copied().collect();
-    let silent: BTreeSet<u64> =
-        voters.iter().copied().filter(|id| poll.probes.silent.contains(&StoreId(*id))).collect();
-    let why = if silent.is_empty() {
-        "check the network between them, and their logs".to_owned()
-    } else {
-        format!("start {}", name("store", &silent))
-    };
+    let mut steps = steps::reach(poll, |store| voters.contains(&store.0));
+    steps.extend(last_resort(poll));
     let text = format!(
-        "The coordinator has no leader. It needs most of its voters, on {}: {why}. Transactions and new clients wait, and no \
-         region is moved.{}",
-        name("store", &voters),
-        last_resort(poll)
+        "The coordinator has no leader. It needs most of its voters, on {}. Transactions and new clients wait, and no \
+         region is moved.",
+        name("store", &voters)
     );
-    Problem::new(Kind::CoordinatorLeaderless, text).of_stores(&voters)
+    Problem::new(Kind::CoordinatorLeaderless, text, steps).of_stores(&voters)
 }
 
 fn awaits_copies(poll: &Poll) -> Problem {
     let joined = poll.stores.iter().filter(|store| !poll.probes.silent.contains(&store.id())).count();
+    let mut steps = steps::reach_all(poll);
     let why = match poll.settings.replicas.filter(|replicas| joined < *replicas) {
-        Some(replicas) => format!(
-            "{joined} of {replicas} stores run. Start {} with --join, or lower replication.max-replicas",
-            count((replicas - joined) as u64, "more store")
-        ),
-        None => "`raftyard ctl operator` shows the copies under way".to_owned(),
+        Some(replicas) => {
+            steps.push(Remedy::AddServer { labels: BTreeMap::new() });
+            let more = count((replicas - joined) as u64, "more store");
+            format!("{joined} of {replicas} stores run. It needs {more}, or a lower replication.max-replicas")
+        }
+        None => {
+            let lacking = |region: &Region| poll.settings.replicas.unwrap_or(0).saturating_sub(voters(region).count());
+            steps.push(Remedy::wait_for_copies(poll.regions.iter().map(lacking).sum::<usize>().max(1) as u64));
+            "`raftyard ctl operator` shows the copies under way".to_owned()
+        }
     };
     let text = format!("The new cluster serves no client until each region has all of its replicas: {why}.");
-    Problem::new(Kind::AwaitsCopies, text)
+    Problem::new(Kind::AwaitsCopies, text, steps)
 }
 
 /// A voter does not work when its store is silent or given up, or when the voter has lost touch with the leader.
@@ -100,7 +104,25 @@ fn too_few_voters(poll: &Poll, wanted: usize) -> Option<Problem> {
         format!("{} {} out of reach", name("store", &missing), agree(&missing, "is", "are"))
     };
     let text = format!("The coordinator has {working} of {wanted} voters: {why}.");
-    (working < wanted).then(|| Problem::new(Kind::CoordinatorVotersMissing, text).of_stores(&missing))
+    (working < wanted).then(|| {
+        let mut steps = steps::reach(poll, |store| missing.contains(&store.0));
+        steps.extend(new_voter(poll, &missing, wanted - working));
+        Problem::new(Kind::CoordinatorVotersMissing, text, steps).of_stores(&missing)
+    })
+}
+
+/// The step that gives the coordinator its lacking voters: the wait for them, or a new server. A voter whose store
+/// runs needs no new server.
+fn new_voter(poll: &Poll, missing: &BTreeSet<u64>, lacking: usize) -> Option<Remedy> {
+    let voters = &poll.hosting.voters;
+    let runs = |store: &u64| poll.probes.answers.contains_key(&StoreId(*store));
+    if Places::of(poll).spares(voters).next().is_some() || missing.iter().any(runs) {
+        let wait = Remedy::wait("the coordinator's voters", lacking as u64, Remedy::COPY_TIME);
+        return steps::cuts(poll).next().is_none().then_some(wait);
+    }
+    let working = Vec::from_iter(voters.iter().copied().filter(|store| !missing.contains(store)));
+    let emptiest = Locations::of(poll).zones_by_voters(&working).into_iter().map(|(_, zone)| zone);
+    Some(Remedy::AddServer { labels: poll.settings.location_labels.iter().cloned().zip(emptiest).take(1).collect() })
 }
 
 fn clock(&Clock { store_id, ahead_ms }: &Clock) -> Problem {
@@ -109,5 +131,5 @@ fn clock(&Clock { store_id, ahead_ms }: &Clock) -> Problem {
     let text = format!(
         "The clock of store {store_id} is {seconds} s {side} the cluster's clock: set the time on its machine."
     );
-    Problem::of_store(Kind::ClockDiffers, StoreId(store_id), text)
+    Problem::of_store(Kind::ClockDiffers, StoreId(store_id), text, [])
 }

@@ -1,16 +1,23 @@
 //! Stores with damaged disks, and the keys that have no whole replica left (H1 to H6).
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use types::StoreId;
 use types::range::HexKey;
+use types::{Remedy, StoreId};
 
-use super::{Kind, Problem, agree, capital, name};
+use super::{Kind, Problem, agree, capital, name, steps};
 use crate::answers::{Region, Repair, Store};
 use crate::poll::Poll;
 
 /// The state of a store that has taken the place of a damaged one.
 const REBUILT: &str = "rebuilt";
+
+/// The coordinator hears of a confirmed damage within this time.
+const REPORT_TIME: Duration = Duration::from_secs(60);
+
+/// Within this time a store finds out whether a failed read is damage.
+const VERDICT_TIME: Duration = Duration::from_secs(900);
 
 pub(super) fn find(poll: &Poll) -> Vec<Problem> {
     let stores = poll.stores.iter().flat_map(|store| [damaged(poll, store), unscrubbed(poll, store.id())]);
@@ -18,7 +25,7 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
 }
 
 pub(super) fn notices(poll: &Poll) -> impl Iterator<Item = String> {
-    poll.stores.iter().chain(&poll.drained).filter_map(|store| {
+    poll.stores.iter().chain(poll.removed.iter().filter(|store| store.is_drained())).filter_map(|store| {
         let (id, Repair { state, cause, detail, .. }) = (store.id(), store.repair.as_ref()?);
         if store.is_drained() {
             return Some(format!("Store {id} was damaged: {}. {}.", cause.trim_end_matches('.'), capital(detail)));
@@ -39,27 +46,32 @@ fn damaged(poll: &Poll, store: &Store) -> Option<Problem> {
     let cause = repair.map(|repair| &repair.cause).or(own.map(|own| &own.cause))?;
     let regions = unreadable(poll, id).cloned().unwrap_or_default();
     let of = if regions.is_empty() { String::new() } else { format!(" in {}", name("region", &regions)) };
-    let (is, next) = match repair {
-        Some(repair) => ("is damaged", repair.detail.as_str()),
+    let wait = |what, time| vec![Remedy::wait(what, 1, time), Remedy::inspect(Kind::StoreDamaged.page())];
+    let (is, next, steps) = match repair {
+        Some(repair) => ("is damaged", repair.finding.as_deref().unwrap_or(&repair.detail), repair.remedies.clone()),
         None if own.is_some_and(|own| own.is_shut) => {
-            ("is damaged", "it stays shut, and its rebuild needs a quorum without it: start the stores that are off")
+            ("is damaged", "it stays shut, and its rebuild needs a quorum without it", steps::reach_all(poll))
         }
         None if own.is_some_and(|own| own.is_lasting) => (
             "is damaged",
-            "keep its data. If no repair begins within a minute, replace it: see \"A store's disk is damaged or lost\" in \
-             docs/failures.md",
+            "keep its data, and replace it if no repair begins within a minute",
+            wait("the repair", REPORT_TIME),
         ),
-        None => ("cannot read its data", "it tries again. Look at its disk, and at its limit of open files"),
+        None => (
+            "cannot read its data",
+            "it tries again. Look at its disk, and at its limit of open files",
+            wait("its next tries", VERDICT_TIME),
+        ),
     };
     let text = format!("Store {id} {is}{of}: {}. {}.", cause.trim_end_matches('.'), capital(next));
-    Some(Problem::of_store(Kind::StoreDamaged, id, text).of_regions(&regions))
+    Some(Problem::of_store(Kind::StoreDamaged, id, text, steps).of_regions(&regions))
 }
 
 fn unscrubbed(poll: &Poll, store: StoreId) -> Option<Problem> {
     let cause = poll.probes.answers.get(&store)?.scrub_error.as_ref()?;
     let text =
         format!("Store {store} cannot check its files for damage: {cause}. Its disk needs some free space for that.");
-    Some(Problem::of_store(Kind::NotChecked, store, text))
+    Some(Problem::of_store(Kind::NotChecked, store, text, []))
 }
 
 /// One problem for some regions. It names their keys, from the first region's to the last one's.
@@ -75,7 +87,7 @@ fn of_keys<'a>(
     };
     let (from, to) = (key(&regions.first()?.start_key.0, "first"), key(&regions.last()?.end_key.0, "last"));
     let text = format!("{}, between {from} and {to}, {}", capital(&name("region", &ids)), rest(&ids));
-    Some(Problem::new(kind, text).of_regions(&ids))
+    Some(Problem::new(kind, text, []).of_regions(&ids))
 }
 
 fn without_whole_replica(poll: &Poll) -> Option<Problem> {
@@ -103,8 +115,7 @@ fn diverged(poll: &Poll) -> Option<Problem> {
     let rest = |ids: &BTreeSet<u64>| {
         format!(
             "{} two histories: {} committed entries that the leader lacks, and {} silent. Disks have gone back, so \
-             writes are lost on one side. Keep all data directories, and choose a side or restore a backup: see \
-             \"Two histories\" in docs/reference/failures.md.",
+             writes are lost on one side. Keep all data directories, and choose a side or restore a backup.",
             agree(ids, "has", "have"),
             format_args!("{} {}", name("store", &stores), agree(&stores, "holds", "hold")),
             agree(&stores, "is", "are"),
@@ -112,6 +123,7 @@ fn diverged(poll: &Poll) -> Option<Problem> {
     };
     let known = of_keys(Kind::HistoryDiverged, poll.regions.iter().filter(|region| ids.contains(&region.id)), rest);
     // The coordinator lists neither the system region, nor a region that only the other history has.
-    let unknown = || Problem::new(Kind::HistoryDiverged, format!("{} {}", capital(&name("region", &ids)), rest(&ids)));
+    let unknown =
+        || Problem::new(Kind::HistoryDiverged, format!("{} {}", capital(&name("region", &ids)), rest(&ids)), []);
     (!ids.is_empty()).then(|| known.unwrap_or_else(unknown).of_regions(&ids).of_stores(&stores))
 }

@@ -18,7 +18,7 @@ const SETTING: &str = "`storage.enable-ttl = true`";
 pub(super) fn find(poll: &Poll) -> Vec<Problem> {
     let mut problems = Vec::new();
     for (store, expiry) in poll.probes.answers.iter().filter_map(|(store, now)| Some((*store, now.expiry.as_ref()?))) {
-        let mut add = |kind, text| problems.push(Problem::of_store(kind, store, text));
+        let mut add = |kind, text| problems.push(Problem::of_store(kind, store, text, []));
         if expiry.state == Expiry::LEFT_OUT {
             let text =
                 format!("Store {store} gets no replica, because the cluster has TTL on: start it with {SETTING}.");

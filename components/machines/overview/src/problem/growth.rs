@@ -1,5 +1,9 @@
 //! A cluster that has grown from one server, and still keeps one replica of each key.
 
+use std::collections::BTreeMap;
+
+use types::Remedy;
+
 use super::{Kind, Problem};
 use crate::poll::Poll;
 
@@ -13,12 +17,16 @@ pub(super) fn find(poll: &Poll) -> Option<Problem> {
         && stores > 1
         && poll.regions.iter().any(|region| poll.rule_of(region).is_none());
     is_spread.then(|| {
-        let run = if stores < ENOUGH_STORES { "Add a third store, and run" } else { "Run" };
         let text = format!(
-            "The cluster has {stores} stores, but only one replica of each key: the loss of any store loses data. {run} \
-             `raftyard ctl config set replication.max-replicas 3`. If one replica is enough, set a rule that says so."
+            "The cluster has {stores} stores, but only one replica of each key: the loss of any store loses data. If one \
+             replica is enough, set a rule that says so. Three replicas need three stores."
         );
-        Problem::new(Kind::OneReplica, text)
+        let step = if stores < ENOUGH_STORES {
+            Remedy::AddServer { labels: BTreeMap::new() }
+        } else {
+            Remedy::run("config set replication.max-replicas 3")
+        };
+        Problem::new(Kind::OneReplica, text, [step])
     })
 }
 
@@ -39,7 +47,7 @@ mod tests {
     #[test]
     fn several_stores_need_several_replicas_or_a_rule() {
         assert_eq!([find(&cluster(1, 1)), find(&cluster(3, 3))], [None, None]);
-        assert!(find(&cluster(2, 1)).unwrap().text.contains("Add a third store, and run `raftyard ctl config set"));
+        assert!(find(&cluster(2, 1)).unwrap().text.ends_with("Add a store."));
         let mut grown = cluster(3, 1);
         assert!(find(&grown).unwrap().text.contains("Run `raftyard ctl config set replication.max-replicas 3`"));
         grown.balance = serde_json::from_value(json!({ "rules": [{ "replicas": 1 }] })).unwrap();

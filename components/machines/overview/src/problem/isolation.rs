@@ -2,9 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use types::Remedy;
+
+use super::steps::Places;
 use super::{Kind, Problem, agree, capital, count, name};
 use crate::answers::Region;
-use crate::isolation::Locations;
+use crate::isolation::{Locations, voters};
 use crate::poll::Poll;
 use crate::summary::RegionSummary;
 
@@ -16,10 +19,16 @@ pub(super) fn find(poll: &Poll, summary: &RegionSummary) -> Vec<Problem> {
         let found = poll.regions.iter().filter(|region| summary.not_isolated.contains(&region.id) && has_it(region));
         found.map(|region| region.id).collect()
     };
-    let remedy = "Replicas move apart only as far as stores with other labels can take them: `raftyard ctl store ID` shows the labels.";
+    let places = Places::of(poll);
     let mut add = |regions: BTreeSet<u64>, what: String| {
-        let text = format!("{} {} {what} {remedy}", capital(&name("region", &regions)), agree(&regions, "has", "have"));
-        problems.extend((!regions.is_empty()).then(|| Problem::new(Kind::NotIsolated, text).of_regions(&regions)));
+        let Some(first) = poll.regions.iter().find(|region| regions.contains(&region.id)) else { return };
+        let text = format!(
+            "{} {} {what} Replicas move apart only as far as stores with other labels can take them.",
+            capital(&name("region", &regions)),
+            agree(&regions, "has", "have")
+        );
+        let step = apart(&locations, &places, zone, &Vec::from_iter(voters(first)), regions.len());
+        problems.push(Problem::new(Kind::NotIsolated, text, step).of_regions(&regions));
     };
     let level = &poll.settings.isolation_level;
     add(
@@ -33,7 +42,22 @@ pub(super) fn find(poll: &Poll, summary: &RegionSummary) -> Vec<Problem> {
     add(regions(&|region| locations.has_majority_in_zone(region)), danger.clone());
     if locations.are_mostly_in_zone(&poll.hosting.voters) {
         let voters = poll.hosting.voters.iter().copied().collect();
-        problems.push(Problem::new(Kind::NotIsolated, format!("The coordinator has {danger}")).of_stores(&voters));
+        let step = apart(&locations, &places, zone, &poll.hosting.voters, 1);
+        problems
+            .push(Problem::new(Kind::NotIsolated, format!("The coordinator has {danger}"), step).of_stores(&voters));
     }
     problems
+}
+
+/// The step that takes a voter into an emptier zone: the wait for `moves` moves, or a new server there. `None` if no
+/// such zone is known. `key` is the label of zones.
+fn apart(locations: &Locations<'_>, places: &Places<'_>, key: &str, voters: &[u64], moves: usize) -> Option<Remedy> {
+    let mut zones = locations.zones_by_voters(voters);
+    let most = zones.last()?.0;
+    zones.retain(|(voters, _)| voters + 1 < most);
+    let is_emptier = |zone: &String| zones.iter().any(|(_, emptier)| emptier == zone);
+    if places.spares(voters).any(|store| locations.zone(store.store.id).is_some_and(is_emptier)) {
+        return Some(Remedy::wait_for_copies(moves as u64));
+    }
+    zones.into_iter().next().map(|(_, zone)| Remedy::AddServer { labels: [(key.to_owned(), zone)].into() })
 }

@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use types::StoreId;
 use types::range::HexKey;
+use types::{Remedy, StoreId};
 
-use super::{Kind, Problem, RESTORE_QUORUM, agree, capital, last_resort, name};
-use crate::answers::Region;
+use super::steps::{self, Places};
+use super::{Kind, Problem, agree, capital, last_resort, name};
+use crate::answers::{Peer, Region, Store};
 use crate::condition::RegionCondition;
+use crate::isolation::voters;
 use crate::owners::{self, Claim};
 use crate::poll::{PendingFinding, Poll};
 use crate::quorum::Loss;
@@ -16,11 +18,11 @@ use crate::summary::{RegionSummary, is_missing};
 pub(super) fn find(poll: &Poll, summary: &RegionSummary) -> Vec<Problem> {
     let mut problems = without_quorum(poll, summary);
     let (frozen, stalled) = (&summary.frozen, &summary.stalled);
-    problems.extend(of_regions(Kind::RegionsFrozen, frozen, || {
+    problems.extend(of_regions(Kind::RegionsFrozen, frozen, steps::reach_all(poll), || {
         let is = agree(frozen, "is", "are");
         format!("{is} frozen for a merge that does not end. The keys can be neither read nor written.")
     }));
-    problems.extend(of_regions(Kind::RegionsStalled, stalled, || {
+    problems.extend(of_regions(Kind::RegionsStalled, stalled, steps::reach_all(poll), || {
         format!("{} no write: the leader's entries are not committed or not applied.", agree(stalled, "takes", "take"))
     }));
     problems.extend(with_two_owners(poll));
@@ -31,9 +33,14 @@ pub(super) fn find(poll: &Poll, summary: &RegionSummary) -> Vec<Problem> {
 }
 
 /// A sentence that begins with the regions, if there are any.
-fn of_regions(kind: Kind, regions: &BTreeSet<u64>, rest: impl FnOnce() -> String) -> Option<Problem> {
+fn of_regions(
+    kind: Kind,
+    regions: &BTreeSet<u64>,
+    steps: Vec<Remedy>,
+    rest: impl FnOnce() -> String,
+) -> Option<Problem> {
     let text = || format!("{} {}", capital(&name("region", regions)), rest());
-    (!regions.is_empty()).then(|| Problem::new(kind, text()).of_regions(regions))
+    (!regions.is_empty()).then(|| Problem::new(kind, text(), steps).of_regions(regions))
 }
 
 /// One problem for all regions that lack a quorum for the same reason.
@@ -51,13 +58,10 @@ fn without_quorum(poll: &Poll, summary: &RegionSummary) -> Vec<Problem> {
             Loss::NoLeader => ("the members elect no leader".to_owned(), BTreeSet::new()),
         };
         let have = agree(&regions, "has", "have");
-        let rest = || {
-            format!(
-                "{have} no quorum: {why}. The keys can be neither read nor written. {RESTORE_QUORUM}{}",
-                last_resort(poll)
-            )
-        };
-        Some(of_regions(Kind::NoQuorum, &regions, rest)?.of_stores(&stores))
+        let rest = || format!("{have} no quorum: {why}. The keys can be neither read nor written.");
+        let mut steps = steps::reach(poll, |store| stores.is_empty() || stores.contains(&store.0));
+        steps.extend(last_resort(poll));
+        Some(of_regions(Kind::NoQuorum, &regions, steps, rest)?.of_stores(&stores))
     };
     lost.into_iter().filter_map(problem).collect()
 }
@@ -75,13 +79,14 @@ fn with_two_owners(poll: &Poll) -> Option<Problem> {
     let unknown: BTreeSet<u64> = unknown.iter().map(|(store, _)| store.0).collect();
     let text = format!(
         "{} lead the same keys, in {}: a client with an old route may write what other clients never read. The coordinator does \
-         not route to the leaders on {}. Stop {}, and keep the data.",
+         not route to the leaders on {}.",
         capital(&name("store", &stores)),
         name("region", &regions),
-        name("store", &unknown),
-        agree(&unknown, "that store", "these stores")
+        name("store", &unknown)
     );
-    (!claims.is_empty()).then(|| Problem::new(Kind::RegionsOverlap, text).of_stores(&stores).of_regions(&regions))
+    let stops = unknown.iter().map(|store| Remedy::Stop { store: Some(StoreId(*store)) });
+    (!claims.is_empty())
+        .then(|| Problem::new(Kind::RegionsOverlap, text, stops).of_stores(&stores).of_regions(&regions))
 }
 
 fn without_region(poll: &Poll) -> Option<Problem> {
@@ -97,7 +102,7 @@ fn without_region(poll: &Poll) -> Option<Problem> {
     let text = format!(
         "The coordinator knows no region for the keys from {from} to {to}{more}. Clients cannot find these keys."
     );
-    Some(Problem::new(Kind::NoRegion, text))
+    Some(Problem::new(Kind::NoRegion, text, steps::reach_all(poll)))
 }
 
 fn short_of_replicas(poll: &Poll, summary: &RegionSummary) -> Option<Problem> {
@@ -108,7 +113,8 @@ fn short_of_replicas(poll: &Poll, summary: &RegionSummary) -> Option<Problem> {
         (true, false) => "a rule or replication.max-replicas",
         (true, true) => "a rule",
     };
-    let missing = short.flat_map(|region| region.peers.iter().filter(move |peer| is_missing(poll, region, peer)));
+    let missing =
+        short.clone().flat_map(|region| region.peers.iter().filter(move |peer| is_missing(poll, region, peer)));
     let stores: BTreeSet<u64> = missing.map(|peer| peer.store_id).collect();
     let is_listed = |id: &u64| poll.stores.iter().any(|store| store.store.id == *id);
     let why = if stores.is_empty() {
@@ -120,7 +126,40 @@ fn short_of_replicas(poll: &Poll, summary: &RegionSummary) -> Option<Problem> {
         format!("the members on {} are out of reach", name("store", &stores))
     };
     let rest = || format!("{} a replica: {why}.", agree(&summary.short, "lacks", "lack"));
-    Some(of_regions(Kind::ReplicasMissing, &summary.short, rest)?.of_stores(&stores))
+    let mut steps = steps::reach(poll, |store| stores.contains(&store.0));
+    steps.extend(new_replicas(poll, short));
+    Some(of_regions(Kind::ReplicasMissing, &summary.short, steps, rest)?.of_stores(&stores))
+}
+
+/// The step that gives regions their missing replicas: a new server, or the wait for the copies.
+fn new_replicas<'a>(poll: &Poll, short: impl Iterator<Item = &'a Region>) -> Option<Remedy> {
+    if poll.pd_error.is_some() {
+        return None;
+    }
+    let lacks = |region: &Region, store: u64| {
+        region.peers.iter().any(|peer| peer.store_id == store && is_missing(poll, region, peer))
+    };
+    // Placement keeps the replicas of a store that may still return.
+    let is_awaited = |region: &Region| {
+        let may_return = |store: &&Store| store.draining.is_none() && store.replacing.is_none();
+        poll.stores.iter().filter(may_return).any(|store| lacks(region, store.store.id))
+    };
+    let places = Places::of(poll);
+    let mut copies = 0;
+    for region in short {
+        if !places.has_store_for(region, lacks) {
+            // A broken link needs no new server.
+            let is_cut = |peer: &Peer| poll.probes.answers.contains_key(&StoreId(peer.store_id));
+            if !region.peers.iter().any(|peer| lacks(region, peer.store_id) && is_cut(peer)) {
+                return places.server_for(region, lacks);
+            }
+        } else if !is_awaited(region) {
+            let working = voters(region).filter(|store| !lacks(region, *store)).count();
+            let wanted = poll.rule_of(region).map(|rule| rule.replicas).or(poll.settings.replicas);
+            copies += wanted.unwrap_or(0).saturating_sub(working).max(1) as u64;
+        }
+    }
+    (copies > 0 && poll.settings.halted_by.is_none()).then(|| Remedy::wait_for_copies(copies))
 }
 
 /// One problem for all members on a store that have the same problem.
@@ -159,8 +198,22 @@ fn members(poll: &Poll, summary: &RegionSummary) -> Vec<Problem> {
         let is = agree(&regions, "is", "are");
         let state = if kind == Kind::MembersDown { "down" } else { "not up to date yet" };
         let text = format!("The {members} of {} on store {store} {is} {state}.", name("region", &regions));
-        Problem::of_store(kind, store, text).of_regions(&regions)
+        let mut steps = steps::reach(poll, |other| other == store);
+        if !poll.probes.silent.contains(&store) && steps.is_empty() {
+            steps = catching_up(&regions);
+        }
+        Problem::of_store(kind, store, text, steps).of_regions(&regions)
     };
     let lag = || format!("{} a voter that does not catch up with the leader.", agree(&lagging, "has", "have"));
-    found.into_iter().map(problem).chain(of_regions(Kind::MembersPending, &lagging, lag)).collect()
+    found
+        .into_iter()
+        .map(problem)
+        .chain(of_regions(Kind::MembersPending, &lagging, catching_up(&lagging), lag))
+        .collect()
+}
+
+/// A member that is far behind gets a copy of its region.
+fn catching_up(regions: &BTreeSet<u64>) -> Vec<Remedy> {
+    let wait = Remedy::wait("the members that catch up", regions.len() as u64, Remedy::COPY_TIME);
+    vec![wait, Remedy::inspect(Kind::MembersPending.page())]
 }

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::{Kind, Problem, agree, capital, name};
+use types::Remedy;
+
+use super::{Kind, Problem, agree, capital, name, steps};
 use crate::findings::obstacle;
 use crate::poll::{PendingFinding, Poll};
 
@@ -10,14 +12,17 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
     let mut problems = Vec::new();
     if let Some(setting) = poll.settings.halted_by {
         let text = format!("Repairs are switched off by the setting {setting}: a lost replica is not replaced.");
-        problems.push(Problem::new(Kind::RepairsStalled, text));
+        let default = if setting == "schedule.halt-scheduling" { "false" } else { "64" };
+        let step = Remedy::run(&format!("config set {setting} {default}"));
+        problems.push(Problem::new(Kind::RepairsStalled, text, [step]));
     }
     for store in poll.stores.iter().filter(|store| poll.lasting.contains(&PendingFinding::Drain(store.id()))) {
         let id = store.id();
-        let because = obstacle(store).unwrap_or_default();
+        let Some(wait) = obstacle(store) else { continue };
+        let because = wait.finding.as_ref().unwrap_or(&wait.because);
         let what = if store.draining.is_some() { "drain" } else { "replacement" };
         let text = format!("The {what} of store {id} is stuck: {because}.");
-        problems.push(Problem::of_store(Kind::RepairsStalled, id, text));
+        problems.push(Problem::of_store(Kind::RepairsStalled, id, text, wait.remedies.clone()));
     }
     let still = poll.operators.iter().map(|operator| operator.region_id);
     let still: BTreeSet<u64> =
@@ -29,7 +34,7 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
             "The {operators} of {} {are} stuck: `raftyard ctl operator show {first}` shows the step.",
             name("region", &still)
         );
-        problems.push(Problem::new(Kind::RepairsStalled, text).of_regions(&still));
+        problems.push(Problem::new(Kind::RepairsStalled, text, steps::reach_all(poll)).of_regions(&still));
     }
     // A store that leaves, or is silent, takes no replica anyway.
     let low = poll.stores.iter().filter(|store| {
@@ -38,11 +43,11 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
     let low: BTreeSet<u64> = low.map(|store| store.store.id).collect();
     if !low.is_empty() {
         let text = format!(
-            "{} {} past schedule.low-space-ratio: no repair can place a replica there. Free space, or add a store.",
+            "{} {} past schedule.low-space-ratio: no repair can place a replica there.",
             capital(&name("store", &low)),
             agree(&low, "is", "are")
         );
-        problems.push(Problem::new(Kind::LowOnSpace, text).of_stores(&low));
+        problems.push(Problem::new(Kind::LowOnSpace, text, steps::space(poll, &low)).of_stores(&low));
     }
     problems
 }

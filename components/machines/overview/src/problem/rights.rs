@@ -12,7 +12,7 @@ use crate::poll::Poll;
 
 pub(super) fn find(poll: &Poll) -> Vec<Problem> {
     let exposed =
-        open_ports(poll, true).map(|(text, stores)| Problem::new(Kind::RightsUnenforced, text).of_stores(&stores));
+        open_ports(poll, true).map(|(text, stores)| Problem::new(Kind::RightsUnenforced, text, []).of_stores(&stores));
     shares(poll).into_iter().chain(quotas(poll)).chain(exposed).collect()
 }
 
@@ -46,7 +46,7 @@ fn quotas(poll: &Poll) -> impl Iterator<Item = Problem> {
             "{keys} {state}. Raise the quota with `raftyard ctl quota set{flag} --prefix PREFIX SIZE`, or let its application delete keys.{history} \
              Deleted keys count until GC and a compaction; `raftyard ctl compact{flag} --prefix PREFIX` runs both."
         );
-        Problem::new(kind, text)
+        Problem::new(kind, text, [])
     })
 }
 
@@ -72,7 +72,7 @@ fn shares(poll: &Poll) -> Vec<Problem> {
         let text = format!(
             "The user {user:?} holds {held} {what} at {at}, and may hold {share}. Look for a leak in its application, or {bound}."
         );
-        Problem::new(Kind::ShareUsed, text).of_stores(&stores)
+        Problem::new(Kind::ShareUsed, text, []).of_stores(&stores)
     };
     found.into_values().map(problem).collect()
 }

@@ -1,10 +1,12 @@
 //! Processes, their disks, and the links between them.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use types::StoreId;
+use types::remedy::Condition;
+use types::{Remedy, StoreId};
 
-use super::{Kind, NAMED, Problem, RESTORE_QUORUM, count, name, recover};
+use super::{Kind, NAMED, Problem, count, name, recover, steps};
 use crate::answers::{BlobGarbage, Store};
 use crate::poll::{PendingFinding, Poll};
 
@@ -26,6 +28,9 @@ const STUCK_GARBAGE_SECONDS: u64 = 3600;
 /// A certificate that ends within so many days is a problem.
 const CERTIFICATE_DAYS: u64 = 30;
 
+/// A store that starts or stops has done so within this time, also with a long log to replay.
+const START_TIME: Duration = Duration::from_secs(300);
+
 const DAY_SECONDS: u64 = 86_400;
 
 pub(super) fn find(poll: &Poll, unix_ms: u64) -> Vec<Problem> {
@@ -33,13 +38,13 @@ pub(super) fn find(poll: &Poll, unix_ms: u64) -> Vec<Problem> {
     problems.extend(cuts(poll));
     problems.extend(poll.upgrade.iter().flat_map(|upgrade| upgrade.too_old()).map(|store| {
         let text = format!("Store {store} runs a release that is too old for this cluster: upgrade it now.");
-        Problem::of_store(Kind::StoreTooOld, StoreId(store), text)
+        Problem::of_store(Kind::StoreTooOld, StoreId(store), text, [])
     }));
     let expiry = certificate("the coordinator", poll.coordinator.certificate_expires_at, unix_ms);
-    problems.extend(expiry.map(|text| Problem::new(Kind::CertificateExpires, text)));
+    problems.extend(expiry.map(|text| Problem::new(Kind::CertificateExpires, text, [])));
     if poll.coordinator.disk_full {
         let text = "The disk of the coordinator is full: the coordinator works in its reserve.";
-        problems.push(Problem::new(Kind::DiskNearlyFull, text.to_owned()));
+        problems.push(Problem::new(Kind::DiskNearlyFull, text.to_owned(), []));
     }
     problems
 }
@@ -47,102 +52,95 @@ pub(super) fn find(poll: &Poll, unix_ms: u64) -> Vec<Problem> {
 fn of_store(poll: &Poll, store: &Store, unix_ms: u64) -> Vec<Problem> {
     let (id, identity, status) = (store.id(), &store.store, &store.status);
     let mut problems = Vec::new();
-    let mut add = |kind, text| problems.push(Problem::of_store(kind, id, text));
+    let mut add = |kind, text, steps: &[Remedy]| problems.push(Problem::of_store(kind, id, text, steps.to_vec()));
     let now = poll.probes.answers.get(&id);
     let state = identity.state_name.as_str();
     if let Some(cause) = poll.probes.unanswered.get(&id) {
         if poll.probes.silent.contains(&id) {
-            add(Kind::StoreSilent, format!("Store {id} ({}) does not answer: {cause}.", identity.address));
+            let text = format!("Store {id} ({}) does not answer: {cause}.", identity.address);
+            add(Kind::StoreSilent, text, &steps::reach(poll, |store| store == id));
         } else {
             let text = format!(
                 "The status port of store {id} does not answer ({cause}). The coordinator heard from the store a moment ago."
             );
-            add(Kind::StatusSilent, text);
+            add(Kind::StatusSilent, text, &[]);
         }
     } else if ["Disconnected", "Down"].contains(&state) {
         let text = format!("Store {id} ({}) is {state}: the coordinator does not hear from it.", identity.address);
-        add(Kind::StoreSilent, text);
+        add(Kind::StoreSilent, text, &[Remedy::RepairLink { stores: vec![id] }]);
     }
     let is_full = status.capacity() > 0 && status.available() == 0;
+    let space = || steps::space(poll, &[id.0].into());
     if is_full || now.is_some_and(|now| now.disk_full) {
-        add(Kind::DiskFull, format!("The disk of store {id} is full: the store takes no writes until space is freed."));
+        let text = format!("The disk of store {id} is full: the store takes no writes until space is freed.");
+        add(Kind::DiskFull, text, &space());
     } else if (status.available() as f64) < status.capacity() as f64 * NEARLY_FULL {
         let percent = status.available() * 100 / status.capacity();
-        add(Kind::DiskNearlyFull, format!("The disk of store {id} is nearly full: {percent} % of it is free."));
+        let text = format!("The disk of store {id} is nearly full: {percent} % of it is free.");
+        add(Kind::DiskNearlyFull, text, &space());
     }
     let is_slow = poll.balance.store(id).is_some_and(|store| store.slowness == "slow");
     if is_slow {
         let text = format!(
             "Store {id} is slow: writes wait for its log or for apply, so it is to lead no region. Look at its disk."
         );
-        add(Kind::StoreSlow, text);
+        add(Kind::StoreSlow, text, &[]);
     }
     let Some(now) = now else { return problems };
-    // The coordinator moves leaders only from a store that is slower still.
-    let advice = if poll.balance.store(id).is_some_and(|store| store.is_evicted) || poll.stores.len() < 2 {
-        "Look at its disk.".to_owned()
-    } else {
-        format!(
-            "Look at its disk. If the other stores are well, `raftyard ctl store evict {id}` moves its leaders to them."
-        )
-    };
     match &now.vitals {
         Some(vitals) if poll.lasting.contains(&PendingFinding::Hang(id)) => {
             let seconds = vitals.hangs_ms / 1000;
-            add(
-                Kind::StoreHangs,
-                format!("Store {id} hangs: a round of its work has not ended for {seconds} s. Look at its disk."),
-            );
+            let text =
+                format!("Store {id} hangs: a round of its work has not ended for {seconds} s. Look at its disk.");
+            add(Kind::StoreHangs, text, &[]);
         }
         _ if is_slow => {}
         Some(vitals) if vitals.log_write_ms >= SLOW_WRITE_MS => {
             let ms = vitals.log_write_ms;
-            add(
-                Kind::StoreSlow,
-                format!("The disk of store {id} is slow: a write of its log takes {ms} ms or more. {advice}"),
-            );
+            let text =
+                format!("The disk of store {id} is slow: a write of its log takes {ms} ms or more. Look at its disk.");
+            add(Kind::StoreSlow, text, eviction(poll, id).as_slice());
         }
         None if status.slow_score >= SLOW_SCORE => {
-            add(
-                Kind::StoreSlow,
-                format!("The disk of store {id} is slow: its slow score is {}. {advice}", status.slow_score),
-            );
+            let score = status.slow_score;
+            let text = format!("The disk of store {id} is slow: its slow score is {score}. Look at its disk.");
+            add(Kind::StoreSlow, text, eviction(poll, id).as_slice());
         }
         Some(_) | None => {}
     }
     if let Some(text) = now.blob_garbage.as_ref().and_then(|garbage| stuck_garbage(id, garbage)) {
-        add(Kind::BlobGarbageStays, text);
+        add(Kind::BlobGarbageStays, text, &[]);
     }
     if let Some(text) = certificate(&format!("store {id}"), now.certificate_expires_at, unix_ms) {
-        add(Kind::CertificateExpires, text);
+        add(Kind::CertificateExpires, text, &[]);
     }
     if let Some(cause) = &now.failed_renewal {
-        add(Kind::RenewalFailed, format!("Store {id} keeps its old certificate, and would not start again: {cause}."));
+        let text = format!("Store {id} keeps its old certificate, and would not start again: {cause}.");
+        add(Kind::RenewalFailed, text, &[]);
     }
     if poll.lasting.contains(&PendingFinding::Policy(id, now.policy_revision)) {
         let text = format!(
             "Store {id} has an outdated copy of the users and roles: check its network, and security.cert-server-cn."
         );
-        add(Kind::PolicyLate, text);
+        add(Kind::PolicyLate, text, &[]);
     }
     if let Some(vitals) = now.vitals.as_ref().filter(|vitals| vitals.cordoned > 0) {
         let replicas = count(vitals.cordoned, "replica");
-        let command = recover(&vitals.banned);
-        add(
-            Kind::RecoveryUnfinished,
-            format!(
-                "A recovery has stopped {replicas} on store {id}, and has not ended: repeat {command} with its --accept."
-            ),
-        );
+        let text = format!("A recovery has stopped {replicas} on store {id}, and has not ended.");
+        let command = format!("{} --accept newest", recover(&vitals.banned));
+        let repeat = (!vitals.banned.is_empty()).then(|| Remedy::run_irreversible(&command, Condition::LostForGood));
+        add(Kind::RecoveryUnfinished, text, repeat.as_slice());
     }
     if !now.is_serving() {
-        add(Kind::StoreNotServing, format!("Store {id} does not serve: its state is \"{}\".", now.state));
+        let text = format!("Store {id} does not serve: its state is \"{}\".", now.state);
+        let wait = Remedy::wait("the end of its start or stop", 1, START_TIME);
+        add(Kind::StoreNotServing, text, &[wait, Remedy::inspect(Kind::StoreNotServing.page())]);
     }
     let differing: BTreeSet<u64> = now.differing_regions.iter().map(|found| found.region_id).collect();
     if !differing.is_empty() {
         let text =
             format!("On store {id} the replicas of {} differ from those of the leaders.", name("region", &differing));
-        problems.push(Problem::of_store(Kind::ReplicasDiffer, id, text).of_regions(&differing));
+        problems.push(Problem::of_store(Kind::ReplicasDiffer, id, text, []).of_regions(&differing));
     }
     // An earlier release names only the first of these regions.
     let more = now.regions_without_leader_count.saturating_sub(now.regions_without_leader.len() as u64);
@@ -151,11 +149,25 @@ fn of_store(poll: &Poll, store: &Store, unix_ms: u64) -> Vec<Problem> {
         && more > 0
         && (!poll.probes.silent.is_empty() || poll.probes.leaderless().values().any(|stores| *stores > 1))
     {
-        let text =
-            format!("Store {id} knows no leader of {} regions. {RESTORE_QUORUM}", now.regions_without_leader_count);
-        problems.push(Problem::of_store(Kind::NoQuorum, id, text));
+        let text = format!("Store {id} knows no leader of {} regions.", now.regions_without_leader_count);
+        problems.push(Problem::of_store(Kind::NoQuorum, id, text, steps::reach_all(poll)));
     }
     problems
+}
+
+/// The command that moves the leaders off a slow store, if another store is well. The coordinator does that by itself
+/// only for a store that is slower still.
+fn eviction(poll: &Poll, store: StoreId) -> Option<Remedy> {
+    let is_evicted = |id| poll.balance.store(id).is_some_and(|store| store.is_evicted);
+    let is_well = |other: &Store| {
+        let is_slow = match poll.probes.vitals(other.id()) {
+            Some(vitals) => vitals.log_write_ms >= SLOW_WRITE_MS,
+            None => other.status.slow_score >= SLOW_SCORE,
+        };
+        other.store.state_name == "Up" && !poll.probes.silent.contains(&other.id()) && !is_slow
+    };
+    let has_heir = poll.stores.iter().any(|other| other.id() != store && !is_evicted(other.id()) && is_well(other));
+    (has_heir && !is_evicted(store)).then(|| Remedy::run(&format!("store evict {store}")))
 }
 
 /// What is to be said of much garbage in a store's blob files.
@@ -181,15 +193,13 @@ fn stuck_garbage(store: StoreId, garbage: &BlobGarbage) -> Option<String> {
 
 /// One problem for all pairs of stores that do not hear each other.
 fn cuts(poll: &Poll) -> Option<Problem> {
-    let pair = |finding: &PendingFinding| match finding {
-        PendingFinding::Cut(one, other) => Some([one.0, other.0]),
-        _ => None,
-    };
-    let pairs: Vec<[u64; 2]> = poll.lasting.iter().filter_map(pair).collect();
+    let pairs = Vec::from_iter(steps::cuts(poll));
     let mut named: Vec<String> = pairs.iter().take(NAMED).map(|[one, other]| format!("{one} and {other}")).collect();
     named.extend((pairs.len() > NAMED).then(|| format!("{} more pairs", pairs.len() - NAMED)));
-    let text = format!("Stores {} are cut off from each other: check the network between them.", named.join("; "));
-    (!pairs.is_empty()).then(|| Problem::new(Kind::StoresCutOff, text).of_stores(&pairs.concat().into_iter().collect()))
+    let text = format!("Stores {} are cut off from each other.", named.join("; "));
+    let repairs = pairs.iter().take(NAMED).map(|pair| Remedy::RepairLink { stores: pair.to_vec() });
+    let stores = pairs.iter().flatten().map(|store| store.0).collect();
+    (!pairs.is_empty()).then(|| Problem::new(Kind::StoresCutOff, text, repairs).of_stores(&stores))
 }
 
 /// What is to be said of a certificate that ends at a time, in seconds since the Unix epoch.

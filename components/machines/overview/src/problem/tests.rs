@@ -88,9 +88,9 @@ fn texts(poll: &Poll) -> Vec<String> {
     find(poll).iter().map(|problem| own_text(problem).to_owned()).collect()
 }
 
-/// Without the remedy of its kind.
+/// Without the hint of its kind, and without its remedies.
 fn own_text(problem: &Problem) -> &str {
-    problem.text.strip_suffix(problem.kind.remedy().unwrap_or_default()).unwrap().trim_end()
+    problem.finding.strip_suffix(problem.kind.hint().unwrap_or_default()).unwrap().trim_end()
 }
 
 #[test]
@@ -118,11 +118,14 @@ fn regions_without_a_quorum_come_first() {
     let kinds: Vec<Kind> = problems.iter().map(|problem| problem.kind).collect();
     assert_eq!(kinds, [Kind::NoQuorum, Kind::StoreSilent, Kind::StoreSilent, Kind::ReplicasMissing]);
     let expected = "Regions 7 and 9 have no quorum: stores 2 and 3 do not answer. The keys can be neither read nor written. \
-        Start the stores that are down, or repair the network. \
-        If the stores are lost for good, `raftyard ctl recover --failed 2,3` shows the way back.";
+        Start stores 2 and 3, or repair the network of stores 2 and 3. \
+        If these stores are lost for good, run `raftyard ctl recover --failed 2,3`.";
     assert_eq!(problems[0].text, expected);
     assert_eq!((&problems[0].region_ids[..], &problems[0].store_ids[..]), (&[7, 9][..], &[2, 3][..]));
-    assert_eq!(problems[1].text, "Store 2 (store-2:1) does not answer: refused. Start it, or repair its network.");
+    assert_eq!(
+        problems[1].text,
+        "Store 2 (store-2:1) does not answer: refused. Start store 2, or repair the network of store 2."
+    );
 }
 
 #[test]
@@ -314,7 +317,7 @@ fn keys_without_a_region_are_named() {
 fn two_stores_that_do_not_hear_each_other_are_named() {
     let mut poll = proven();
     vitals(&mut poll, 3).silence_ms.insert(1, 700);
-    assert_eq!(texts(&poll), ["Stores 1 and 3 are cut off from each other: check the network between them."]);
+    assert_eq!(texts(&poll), ["Stores 1 and 3 are cut off from each other."]);
     vitals(&mut poll, 2).silence_ms.insert(1, 700);
     assert_eq!(counts(&poll), [0, 0, 0, 2], "the leader does not reach store 1");
 }
@@ -421,13 +424,16 @@ fn a_damaged_store_is_named_with_its_next_step() {
     assert!(text(false, Value::Null).starts_with("Store 3 cannot read its data in region 9: bad 000012.sst. It tries"));
     assert!(text(true, Value::Null).contains("replace it"));
     let repair = json!({ "cause": "bad 000012.sst", "state": "scrubbing", "detail": "it waits" });
-    assert_eq!(text(true, repair), "Store 3 is damaged in region 9: bad 000012.sst. It waits.");
+    assert_eq!(
+        text(true, repair),
+        "Store 3 is damaged in region 9: bad 000012.sst. It waits. See docs/failures.md#a-stores-disk-is-damaged-or-lost."
+    );
 
     let mut poll = proven();
     poll.stores[2].repair = serde_json::from_value(json!({ "state": "rebuilt", "detail": "check its disk" })).unwrap();
     assert_eq!((kinds(&poll), super::notices(&poll)), (vec![], vec!["Store 3 is new: check its disk.".to_owned()]));
     let drained = json!({ "store": { "id": 9 }, "repair": { "state": "drained", "cause": "7.sst", "detail": "look" } });
-    poll.drained = vec![serde_json::from_value(drained).unwrap()];
+    poll.removed = vec![serde_json::from_value(drained).unwrap()];
     assert_eq!((kinds(&poll), &*super::notices(&poll)[1]), (vec![], "Store 9 was damaged: 7.sst. Look."));
     poll.probes.answers.get_mut(&StoreId(1)).unwrap().scrub_error = Some("no space".to_owned());
     assert_eq!(kinds(&poll), [Kind::NotChecked]);
@@ -471,12 +477,11 @@ fn disks_that_are_slow_or_hang_are_named() {
     vitals(&mut poll, 1).log_write_ms = 280;
     // The score falls slowly. A store that tells its recent writes knows better.
     poll.stores[2].status.slow_score = 100;
-    let slow = "The disk of store 1 is slow: a write of its log takes 280 ms or more. Look at its disk. If the other stores are \
-        well, `raftyard ctl store evict 1` moves its leaders to them.";
+    let slow = "The disk of store 1 is slow: a write of its log takes 280 ms or more. Look at its disk.";
     assert_eq!(texts(&poll), [slow]);
     poll.probes.answers.insert(StoreId(3), StoreNow::default());
-    let scored = "The disk of store 3 is slow: its slow score is 100. Look at its disk. If the other stores are well, \
-        `raftyard ctl store evict 3` moves its leaders to them.";
+    let scored = "The disk of store 3 is slow: its slow score is 100. Look at its disk.";
+    assert_eq!(find(&poll)[0].remedies, [Remedy::run("store evict 1")]);
     assert_eq!(texts(&poll)[1], scored);
     let mut poll = proven();
     vitals(&mut poll, 2).hangs_ms = 9000;
@@ -715,7 +720,7 @@ fn a_safe_point_that_stands_still_names_the_cause() {
     let barrier = |name: &str, safe_point, expired_at| Barrier { name: name.to_owned(), safe_point, expired_at };
     let harmless = vec![barrier("later", 52, i64::MAX), barrier("expired", 50, 1)];
     let said = text(&Poll { barriers: harmless, ..still.clone() });
-    assert!(said.ends_with("of the last 60 minutes are kept. Store 2 says: no answer."), "{said}");
+    assert!(said.contains("of the last 60 minutes are kept. Store 2 says: no answer. See"), "{said}");
     for (name, expected) in
         [("backup", r#"The barrier "backup" holds it"#), ("raftyard-store-3-77", "still uses store 3:")]
     {
@@ -818,7 +823,7 @@ fn an_election_of_the_coordinator_is_waited_for_and_no_region_is_blamed() {
     vitals(&mut poll, 2).unproven.insert(SYSTEM);
     assert_eq!((kinds(&poll), counts(&poll)), (vec![Kind::CoordinatorLeaderless], [0; 4]));
     silence(&mut poll, &[1, 3]);
-    assert!(text(&poll, Kind::CoordinatorLeaderless).contains("on stores 1, 2 and 3: start stores 1 and 3."));
+    assert!(text(&poll, Kind::CoordinatorLeaderless).contains("Start stores 1 and 3, or"));
 }
 
 #[test]
@@ -831,7 +836,7 @@ fn a_new_cluster_says_what_it_waits_for() {
     poll.hosting.serving.as_mut().unwrap().is_ready = false;
     assert!(text(&poll, Kind::AwaitsCopies).contains("copies under way"));
     poll.stores.pop();
-    assert!(text(&poll, Kind::AwaitsCopies).contains("2 of 3 stores run. Start 1 more store with --join"));
+    assert!(text(&poll, Kind::AwaitsCopies).contains("2 of 3 stores run. It needs 1 more store"));
 }
 
 #[test]
@@ -902,7 +907,7 @@ fn two_stores_that_lead_the_same_keys_are_named() {
         (problem.kind, &problem.store_ids[..], &problem.region_ids[..]),
         (Kind::RegionsOverlap, &[2, 3][..], &[4, 9][..])
     );
-    assert!(problem.is_critical && problem.text.contains("the leaders on store 3. Stop that store"), "{problem:?}");
+    assert!(problem.is_critical && problem.text.contains("the leaders on store 3. Stop store 3"), "{problem:?}");
     assert_eq!(find(&leading(7, "", "6D"))[0].region_ids, [7], "two leaders of one region");
 
     let mut split = leading(4, "6E", "");

@@ -16,9 +16,9 @@ pub(super) fn find(poll: &Poll) -> Option<Problem> {
             "Timestamps are {} behind the clocks of the stores: set the time on the machines of the coordinator and the stores.",
             time(clock - timestamp)
         );
-        return Some(Problem::new(Kind::ClockDiffers, text));
+        return Some(Problem::new(Kind::ClockDiffers, text, []));
     }
-    (poll.kind != ClusterKind::Raw).then(|| Problem::new(Kind::TimestampsAhead, ahead(timestamp - clock)))
+    (poll.kind != ClusterKind::Raw).then(|| Problem::new(Kind::TimestampsAhead, ahead(timestamp - clock), []))
 }
 
 /// A raw cluster does not use its timestamps.

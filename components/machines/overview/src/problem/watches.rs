@@ -1,8 +1,9 @@
 //! Holds that no longer move, and watches that stand still.
 
-use types::{ClusterRole, StoreId};
+use types::remedy::Condition;
+use types::{ClusterRole, Remedy, StoreId};
 
-use super::{Kind, NAMED, Problem, count, time};
+use super::{Kind, NAMED, Problem, count, steps, time};
 use crate::poll::Poll;
 use crate::watches::HoldRow;
 
@@ -56,9 +57,9 @@ fn of_hold(poll: &Poll, HoldRow { name, age_seconds, left_seconds, .. }: &HoldRo
     if *left_seconds == 0 {
         let text = format!(
             "A log backup has stopped: it has saved nothing for {age}, and its hold {name:?} has ended. Start the backup \
-             again, or give it up with `raftyard ctl hold remove NAME`."
+             again."
         );
-        return Some(Problem::new(kind, text));
+        return Some(Problem::new(kind, text, give_up(kind, name, Condition::NotWanted)));
     } else if *age_seconds <= limit {
         return None;
     }
@@ -69,17 +70,21 @@ fn of_hold(poll: &Poll, HoldRow { name, age_seconds, left_seconds, .. }: &HoldRo
         }
         _ => (format!("The hold {name:?} is {age} old: its watcher has fallen behind or stopped"), "the watcher"),
     };
-    let text = format!(
-        "{state}. Old versions fill the disks until the hold expires in {left}. Start {program} again. Only to give it up, \
-         run `raftyard ctl hold remove NAME`: it cannot go on after that."
-    );
-    Some(Problem::new(kind, text))
+    let text = format!("{state}. Old versions fill the disks until the hold expires in {left}. Start {program} again.");
+    Some(Problem::new(kind, text, give_up(kind, name, Condition::NotWanted)))
+}
+
+/// The removal of a hold, whose owner cannot go on after that. No step starts the owner, so the kind's page follows.
+pub(super) fn give_up(kind: Kind, hold: &str, only_if: Condition) -> [Remedy; 2] {
+    let end_of_flags = hold.starts_with('-').then_some("--");
+    let args = ["hold", "remove"].into_iter().chain(end_of_flags).chain([hold]).map(str::to_owned).collect();
+    [Remedy::RunIrreversible { args, only_if }, Remedy::inspect(kind.page())]
 }
 
 fn stalled(poll: &Poll) -> impl Iterator<Item = Problem> {
     poll.probes.answers.iter().filter_map(|(&StoreId(store), now)| {
         let watch = now.watches.as_ref()?.stalled.first().filter(|watch| watch.seconds >= STALLED_SECONDS)?;
         let text = format!("A watch at store {store} has been stuck for {}: {}.", time(watch.seconds), watch.reason);
-        Some(Problem::of_store(Kind::WatchStalled, StoreId(store), text))
+        Some(Problem::of_store(Kind::WatchStalled, StoreId(store), text, steps::reach_all(poll)))
     })
 }

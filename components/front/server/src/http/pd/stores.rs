@@ -126,6 +126,7 @@ fn shown(view: &View<'_>, store: &StoreView<'_>) -> Store {
     let counts = view.store_counts(description.id);
     let stats = store.stats.cloned().unwrap_or_default();
     let scores = view.placement().scores(description.id);
+    let draining = |drain: &Drain| draining(view, description.id, drain);
     Store {
         store: StoreIdentity {
             id: description.id.0,
@@ -173,18 +174,20 @@ fn shown(view: &View<'_>, store: &StoreView<'_>) -> Store {
     }
 }
 
-fn repair(RepairStatus { damage, state, detail }: RepairStatus) -> Repair {
-    Repair { kind: damage.kind, cause: damage.cause, state: state.to_owned(), detail }
+fn repair(RepairStatus { damage, state, detail, finding, remedies }: RepairStatus) -> Repair {
+    Repair { kind: damage.kind, cause: damage.cause, state: state.to_owned(), detail, finding: Some(finding), remedies }
 }
 
 /// How the emptying of a store stands; what for most of its regions wait comes first.
-fn draining(drain: &Drain) -> Draining {
+fn draining(view: &View<'_>, store: StoreId, drain: &Drain) -> Draining {
     let mut waiting: Vec<(&Obstacle, &u64)> = drain.waiting.iter().collect();
     waiting.sort_by_key(|(_, regions)| Reverse(**regions));
     let wait = |(obstacle, regions): (&Obstacle, &u64)| DrainWait {
         regions: *regions,
         because: obstacle.why().to_owned(),
         needs_people: Some(obstacle.needs_people()),
+        finding: Some(obstacle.finding().to_owned()),
+        remedies: view.placement().remedies(view.now(), store, *obstacle),
     };
     Draining { regions: drain.regions, moving: drain.moving, waiting: waiting.into_iter().map(wait).collect() }
 }

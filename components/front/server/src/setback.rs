@@ -1,0 +1,93 @@
+//! The remedies of a process that refuses to start, or that ends, for a cause on which an operator must act.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use client::PdError;
+use engine::EngineError;
+use net::SecurityError;
+use proto::pdpb::ErrorType;
+use store::StoreError;
+use types::Remedy;
+use types::remedy::Condition;
+
+use crate::error::{NodeError, is_store_damage};
+
+/// What has happened to a process, as far as its remedies depend on that.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Setback {
+    /// The folder `log` or `state` is empty or missing.
+    MissingFolder,
+    /// A file of the certificates is missing, or has the wrong content.
+    UnusableFile(PathBuf),
+    /// The disk is full.
+    DiskFull,
+    /// The store never serves again from this directory: it is removed, banned or a copy, or its disk has gone back.
+    Retired,
+    /// The data are damaged, and no start repairs them.
+    Damaged,
+    /// The data are damaged, and the next start asks for a rebuild.
+    Rebuildable,
+}
+
+/// What is left of a process's data when its directory is lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Survivors {
+    /// The process is a store, and other stores have replicas.
+    Replicas,
+    /// The process is a separate coordinator, and a new one can be made from what the stores know.
+    Stores,
+    /// The process is a whole cluster. In an empty directory it would begin a new, empty cluster.
+    None,
+}
+
+impl Setback {
+    /// `None` for an error without a known remedy.
+    pub fn of(error: &NodeError) -> Option<Self> {
+        Some(match error {
+            NodeError::Store(error) => return Self::of_store(error),
+            NodeError::Security(SecurityError::File { path, .. }) => Self::UnusableFile(path.clone()),
+            NodeError::Engine(EngineError::DiskFull { .. }) => Self::DiskFull,
+            NodeError::DataDir { source, .. } if source.kind() == io::ErrorKind::StorageFull => Self::DiskFull,
+            NodeError::Removed { .. }
+            | NodeError::Copy { .. }
+            | NodeError::Pd(PdError::Refused { kind: ErrorType::StoreTombstone, .. }) => Self::Retired,
+            NodeError::Damaged(_) => Self::Rebuildable,
+            _ if error.is_damage() => Self::Damaged,
+            _ => return None,
+        })
+    }
+
+    pub(crate) fn of_store(error: &StoreError) -> Option<Self> {
+        Some(match error {
+            StoreError::MissingFolder { .. } => Self::MissingFolder,
+            StoreError::Banned { .. } | StoreError::WentBack { .. } => Self::Retired,
+            _ if matches!(error.of_engine(), Some(EngineError::DiskFull { .. })) => Self::DiskFull,
+            _ if is_store_damage(error) => Self::Damaged,
+            _ => return None,
+        })
+    }
+
+    /// The remedies for a process with this data directory.
+    pub fn remedies(&self, data_dir: &Path, survivors: Survivors) -> Vec<Remedy> {
+        let restore = |path: &Path| Remedy::RestoreFiles { path: path.display().to_string() };
+        let replace = |only_if| match survivors {
+            Survivors::Replicas => Remedy::ReplaceDisk { store: None, only_if },
+            Survivors::Stores => Remedy::inspect("docs/reference/coordinators.md#the-coordinators-disk-is-lost"),
+            Survivors::None => Remedy::inspect("docs/backup.md#restore-a-backup"),
+        };
+        match self {
+            Self::MissingFolder => {
+                let folders = ["log", "state"].map(|name| data_dir.join(name));
+                let missing = folders.iter().find(|folder| engine_rocks::is_empty(folder));
+                vec![restore(missing.map_or(data_dir, PathBuf::as_path)), replace(Some(Condition::LostForGood))]
+            }
+            Self::UnusableFile(path) => vec![restore(path)],
+            Self::DiskFull => vec![Remedy::FreeSpace { store: None, bytes: Remedy::SOME_SPACE_BYTES }],
+            Self::Retired => vec![replace(None)],
+            // The directory may hold the last copy of some keys, and only the cluster can tell.
+            Self::Damaged => vec![replace(Some(Condition::LostForGood))],
+            Self::Rebuildable => vec![Remedy::Start { store: None }],
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! Remedies that several kinds of problems share: for stores that are out of reach, for space, and for new replicas.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use types::{Remedy, StoreId};
+
+use super::NAMED;
+use crate::answers::{Region, Store};
+use crate::balance::{Constraint, Op};
+use crate::isolation::Locations;
+use crate::poll::{PendingFinding, Poll};
+
+/// The default of `schedule.low-space-ratio`.
+const LOW_SPACE_RATIO: f64 = 0.8;
+
+/// New space brings the used part of a disk so far below that ratio.
+const SPACE_MARGIN: f64 = 0.05;
+
+/// The steps that bring these stores back, as far as they are silent or cut off. A store that was given up cannot
+/// return.
+pub(super) fn reach(poll: &Poll, is_meant: impl Fn(StoreId) -> bool) -> Vec<Remedy> {
+    let stores = poll.stores.iter().map(Store::id);
+    let silent = Vec::from_iter(stores.filter(|id| is_meant(*id) && poll.probes.silent.contains(id)).take(NAMED));
+    let starts = silent.iter().copied().map(Remedy::start);
+    let links = silent.iter().map(|store| Remedy::RepairLink { stores: vec![*store] });
+    let cuts = cuts(poll).filter(|pair| pair.iter().any(|store| is_meant(*store))).take(NAMED);
+    starts.chain(links).chain(cuts.map(|pair| Remedy::RepairLink { stores: pair.to_vec() })).collect()
+}
+
+/// The same for all stores.
+pub(super) fn reach_all(poll: &Poll) -> Vec<Remedy> {
+    reach(poll, |_| true)
+}
+
+/// The pairs of stores that run, and do not hear each other.
+pub(super) fn cuts(poll: &Poll) -> impl Iterator<Item = [StoreId; 2]> {
+    poll.lasting.iter().filter_map(|finding| match finding {
+        PendingFinding::Cut(one, other) => Some([*one, *other]),
+        _ => None,
+    })
+}
+
+/// The steps for stores that lack space: more space, other stores for their replicas, or fewer keys.
+pub(super) fn space(poll: &Poll, stores: &BTreeSet<u64>) -> Vec<Remedy> {
+    let lacking = poll.stores.iter().filter(|store| stores.contains(&store.store.id));
+    let mut remedies = Vec::from_iter(lacking.take(NAMED).map(|store| free_space(poll, store)));
+    let is_lacking = |store: u64| stores.contains(&store);
+    let regions = poll.regions.iter().filter(|region| region.peers.iter().any(|peer| is_lacking(peer.store_id)));
+    // Replicas that have a place may still stay, so a wait would promise too much.
+    remedies.extend(new_server(poll, regions, |_, store| is_lacking(store)));
+    // A standby takes no deletes.
+    remedies.extend(poll.standby.is_none().then(|| Remedy::DeleteKeys { prefix: String::new() }));
+    remedies
+}
+
+/// So much more space that the store is no longer low on space.
+pub(super) fn free_space(poll: &Poll, store: &Store) -> Remedy {
+    let capacity = store.status.capacity() as f64;
+    let taken = capacity - store.status.available() as f64;
+    let ratio = (poll.settings.low_space_ratio.unwrap_or(LOW_SPACE_RATIO) - SPACE_MARGIN).max(SPACE_MARGIN);
+    let bytes = (taken / ratio - capacity).max(capacity * SPACE_MARGIN) as u64;
+    Remedy::FreeSpace { store: Some(store.id()), bytes: if bytes == 0 { Remedy::SOME_SPACE_BYTES } else { bytes } }
+}
+
+/// A new server for the first of these regions for which no store can take a replica. `leaves` tells the members that
+/// a region has to replace. The result is `None` if each region has a store, or if no fitting zone is known.
+pub(super) fn new_server<'a>(
+    poll: &Poll,
+    regions: impl Iterator<Item = &'a Region>,
+    leaves: impl Fn(&Region, u64) -> bool,
+) -> Option<Remedy> {
+    let places = Places::of(poll);
+    let mut homeless = regions.filter(|region| !places.has_store_for(region, &leaves));
+    places.server_for(homeless.next()?, &leaves)
+}
+
+/// Where new replicas can go. This follows the lasting reasons of placement, which a coordinator tells only for drains.
+pub(super) struct Places<'a> {
+    poll: &'a Poll,
+    locations: Locations<'a>,
+    /// The stores that take replicas.
+    open: Vec<&'a Store>,
+}
+
+impl<'a> Places<'a> {
+    pub(super) fn of(poll: &'a Poll) -> Self {
+        let is_open = |store: &&Store| {
+            let is_damaged = poll.probes.answers.get(&store.id()).is_some_and(|now| now.damage.is_some());
+            let is_silent = poll.probes.silent.contains(&store.id());
+            !is_damaged && !is_silent && !store.status.is_low_on_space && store.draining.is_none()
+        };
+        Self { poll, locations: Locations::of(poll), open: poll.stores.iter().filter(is_open).collect() }
+    }
+
+    /// The stores that take replicas, and have no voter among `voters`.
+    pub(super) fn spares(&self, voters: &[u64]) -> impl Iterator<Item = &'a Store> {
+        self.open.iter().copied().filter(|store| !voters.contains(&store.store.id))
+    }
+
+    /// Whether a store can take a further voter of a region.
+    pub(super) fn has_store_for(&self, region: &Region, leaves: impl Fn(&Region, u64) -> bool) -> bool {
+        let voters = Vec::from_iter(crate::isolation::voters(region));
+        let staying = Vec::from_iter(voters.iter().copied().filter(|store| !leaves(region, *store)));
+        let fits = |store: &Store| {
+            self.constraints(region).iter().all(|constraint| constraint.is_met_by(store))
+                && staying.iter().all(|voter| self.locations.keeps_level(store.store.id, *voter))
+        };
+        self.spares(&voters).any(fits)
+    }
+
+    /// A new server with the labels that the region's rule asks for, in the zone where the region has the fewest voters.
+    pub(super) fn server_for(&self, region: &Region, leaves: impl Fn(&Region, u64) -> bool) -> Option<Remedy> {
+        let staying = Vec::from_iter(crate::isolation::voters(region).filter(|store| !leaves(region, *store)));
+        let constraints = self.constraints(region);
+        let wanted = constraints.iter().filter(|constraint| constraint.op == Op::In);
+        let mut labels: BTreeMap<String, String> =
+            wanted.filter_map(|wanted| Some((wanted.key.clone(), wanted.values.first()?.clone()))).collect();
+        if let Some(key) = self.poll.settings.location_labels.first() {
+            let of_zone = || constraints.iter().filter(|constraint| constraint.key == *key);
+            let mut zones = self.locations.zones_by_voters(&staying).into_iter();
+            let zone = zones.find(|(_, zone)| of_zone().all(|constraint| constraint.allows(Some(zone))));
+            if self.poll.settings.isolation_level == *key && zone.as_ref().is_none_or(|(voters, _)| *voters > 0) {
+                return None;
+            }
+            labels.extend(zone.map(|(_, zone)| (key.clone(), zone)));
+        }
+        Some(Remedy::AddServer { labels })
+    }
+
+    fn constraints(&self, region: &Region) -> &'a [Constraint] {
+        self.poll.rule_of(region).map_or(&[], |rule| &rule.label_constraints)
+    }
+}

@@ -1,0 +1,56 @@
+//! What people can do when replicas do not leave a store.
+
+use types::{Instant, Remedy, StoreId};
+
+use crate::checker::obstacle::Obstacle;
+use crate::machine::Placement;
+use crate::plan::candidates::Unfit;
+
+impl Obstacle {
+    /// The words of [`why`](Self::why) without their advice, for a text that has remedies in its place.
+    pub fn finding(self) -> &'static str {
+        let why = self.why();
+        why.split_once(": ").map_or(why, |(finding, _)| finding)
+    }
+}
+
+impl Placement {
+    /// The remedies for an obstacle that keeps replicas on `store`. The result is never empty.
+    pub fn remedies(&self, now: Instant, store: StoreId, obstacle: Obstacle) -> Vec<Remedy> {
+        let mut remedies = match obstacle {
+            Obstacle::Halted => vec![Remedy::run("config set schedule.halt-scheduling false")],
+            Obstacle::Quorum | Obstacle::NoSuccessor | Obstacle::NoStore(Unfit::Disconnected) => {
+                self.starts_of_others(now, store)
+            }
+            Obstacle::NoStore(_) if obstacle.needs_people() => vec![self.addition_like(store)],
+            _ => vec![Remedy::wait_for_copies(self.cluster().peers(store))],
+        };
+        if remedies.is_empty() {
+            remedies.push(Remedy::inspect("docs/alerts.md#repairs-cannot-proceed"));
+        }
+        remedies
+    }
+
+    /// The remedies for a store whose replicas move away: a wait, unless people must act. The result is never empty.
+    pub fn drain_remedies(&self, now: Instant, store: StoreId) -> Vec<Remedy> {
+        let drain = self.drain(now, store);
+        match drain.main_obstacle().filter(|_| drain.is_stalled()) {
+            Some(obstacle) => self.remedies(now, store, obstacle),
+            None => vec![Remedy::wait_for_copies(drain.regions)],
+        }
+    }
+
+    /// A start for each store that is not heard of, except for `store`.
+    pub fn starts_of_others(&self, now: Instant, store: StoreId) -> Vec<Remedy> {
+        let absent = self.cluster().stores().filter(|other| other.id != store && !other.is_connected(now));
+        absent.map(|other| Remedy::start(other.id)).collect()
+    }
+
+    /// A new server that can take the replicas of `store`. It needs that store's widest location, such as its zone, and
+    /// the labels by which rules choose that store. Its narrower location, such as its host, is its own.
+    pub fn addition_like(&self, store: StoreId) -> Remedy {
+        let mut labels = self.cluster().store(store).map(|known| known.labels.clone()).unwrap_or_default();
+        labels.retain(|key, _| !self.config().location_labels.iter().skip(1).any(|narrower| narrower == key));
+        Remedy::AddServer { labels }
+    }
+}
