@@ -17,6 +17,9 @@ pub const DOWN_AFTER: Duration = Duration::from_secs(30 * 60);
 /// The most bytes in all texts of a store's description, including its labels.
 pub const MAX_DESCRIPTION_BYTES: usize = 16 << 10;
 
+/// The most bytes of labels that the system region keeps of a removed store.
+const MAX_KEPT_LABEL_BYTES: usize = 128;
+
 /// What a store says of itself when it registers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoreDescription {
@@ -129,12 +132,17 @@ impl StoreRecord {
     }
 
     /// Returns the record as the system region keeps it. That region holds the coordinator's records and has a size
-    /// limit, so a removed store's description keeps only the id (C1).
+    /// limit, so a removed store's description keeps only the id, and its labels if they are short (C1). By these
+    /// labels, health names the zone that needs a new server.
     pub fn shrunk(self) -> Self {
         if self.is_live() {
             return self;
         }
-        Self { description: StoreDescription { id: self.description.id, ..StoreDescription::default() }, ..self }
+        let StoreDescription { id, mut labels, .. } = self.description;
+        if labels.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>() > MAX_KEPT_LABEL_BYTES {
+            labels.clear();
+        }
+        Self { description: StoreDescription { id, labels, ..StoreDescription::default() }, ..self }
     }
 }
 
@@ -221,5 +229,14 @@ mod tests {
         assert_eq!(health(21), StoreHealth::Disconnected);
         assert_eq!(health(1800), StoreHealth::Disconnected);
         assert_eq!(health(1801), StoreHealth::Down);
+    }
+
+    #[test]
+    fn a_removed_store_keeps_only_short_labels() {
+        for (zone, kept) in [("a".to_owned(), 1), ("a".repeat(MAX_KEPT_LABEL_BYTES), 0)] {
+            let mut record = StoreRecord::unknown(StoreId(3)).banned();
+            record.description.labels.insert("zone".to_owned(), zone);
+            assert_eq!(record.shrunk().description.labels.len(), kept);
+        }
     }
 }
