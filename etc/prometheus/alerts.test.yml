@@ -13,6 +13,15 @@ tests:
       - {eval_time: 25m, expr: &firing 'count by (alertname) (ALERTS{alertstate="firing", alertname!="RaftyardNoStoreFound"})', exp_samples: []}
       - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardStoreUnreachable"}', value: 1}]}
       - {eval_time: 3h, expr: *firing, exp_samples: []}
+  - name: RaftyardStoreVacant
+    interval: 1m
+    input_series:
+      - {series: 'up{job="raftyard-store"}', values: 1x29 0x29 1x180}
+      - {series: 'raftyard_health_problems{kind="store-vacant"}', values: 0x29 1x29 0x180}
+    promql_expr_test:
+      - {eval_time: 25m, expr: *firing, exp_samples: []}
+      - {eval_time: 55m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardStoreVacant"}', value: 1}]}
+      - {eval_time: 3h, expr: *firing, exp_samples: []}
   - name: RaftyardNoStoreFound
     interval: 1m
     input_series:

@@ -7,11 +7,22 @@ groups:
   - name: raftyard
     rules:
       - alert: RaftyardStoreUnreachable
-        expr: up{job="raftyard-store"} == 0
+        # It is silent while each unreachable store has no replica: RaftyardStoreVacant fires then.
+        expr: >
+          up{job="raftyard-store"} == 0 unless on (cluster)
+          max by (cluster) (raftyard_health_problems{kind="store-vacant"}) >= count by (cluster) (up{job="raftyard-store"} == 0)
         for: 30s
         labels: {severity: critical}
         annotations:
           summary: "Start the store at {{ $labels.instance }} again, or replace the store if its disk is lost."
+          runbook: docs/alerts.md#a-process-does-not-answer
+          runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-process-does-not-answer"
+      - alert: RaftyardStoreVacant
+        expr: sum by (cluster) (raftyard_health_problems{kind="store-vacant"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Start the store that `raftyard ctl health` names, or remove it if it is lost for good: it does not answer, and has no replica."
           runbook: docs/alerts.md#a-process-does-not-answer
           runbook_url: "{{ $externalURL }}/user/viewer.html?alerts.md#a-process-does-not-answer"
       - alert: RaftyardNoStoreFound

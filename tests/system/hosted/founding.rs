@@ -123,11 +123,20 @@ async fn lose_a_disk(cluster: &mut Cluster) {
     // A rolling restart must not go on: each region has only two replicas.
     waits_for(&cluster.stores[0], &format!("raftyard ctl store remove {old} --lost")).await;
     assert!(cluster.store_id(0).await > old, "a new disk is a new store (C8)");
+    until("health names the removal", async || {
+        let said = cluster.ctl(&["health"]).unwrap_or_else(|said| said);
+        let is_right =
+            said.contains(&format!("store remove {old} --lost")) && !said.contains(&format!("Start store {old}"));
+        if is_right { Ok(()) } else { Err(said) }
+    })
+    .await;
     let remove = ["store", "remove", &old.to_string(), "--lost", "--yes"];
     until("the old store is given up", async || cluster.ctl(&remove)).await;
     refuses(&mut lost, &["--join", &cluster.endpoints().join(",")], "RY-SERVER-014").await;
     lost.start_once_with(&["--join", &cluster.endpoints().join(",")]);
-    assert_eq!(lost.end().await.status.code(), Some(2), "systemd would start a removed store for ever");
+    let ended = lost.end().await;
+    assert_eq!(ended.status.code(), Some(2), "systemd would start a removed store for ever");
+    assert!(ended.log.trim_end().ends_with(r#" remedies=[{"do":"replace-disk"}]"#), "{}", ended.log);
     cluster.stores[0].ready().await;
     let regions = http::json(&cluster.stores[0].status_address, "/regions").await.unwrap();
     assert_eq!(

@@ -352,7 +352,7 @@ impl Leader {
             let detail = format!("it has lately run at {address}, so this directory may be a copy");
             return Repair { detail, ..Repair::default() };
         }
-        let facts = Facts { at, meta: &self.meta, placement: &self.placement, is_hosted: self.admission.is_some() };
+        let facts = Facts { at, meta: &self.meta, placement: &self.placement, admission: self.admission };
         let mut changes = Vec::new();
         let repair = self.repairs.hear(facts, self.term, (stats, soundness), &mut changes);
         // Changes that do not fit into the queue are dropped. The next heartbeat produces them again.

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use placement::{Drain, Placement, RegionCounts, RegionInfo, RegionTable, Route, Scheduler, StoreCounts};
 use types::{ClusterId, ClusterKind, Instant, KeyRange, RegionId, SafePoints, StoreId, Term, Timestamp};
 
-use crate::contract::config::CoordinatorConfig;
+use crate::contract::config::{Admission, CoordinatorConfig};
 use crate::contract::error::CoordinatorError;
 use crate::contract::pause::Pause;
 use crate::contract::policy::PolicyRecord;
@@ -73,6 +73,11 @@ impl<'a> View<'a> {
     /// Returns whether the coordinator runs inside a store, and not as a process of its own.
     pub fn is_hosted(&self) -> bool {
         self.leader.admission.is_some()
+    }
+
+    /// Returns whether the cluster is one server with `--single`, which admits no other.
+    pub fn is_single(&self) -> bool {
+        self.leader.admission == Some(Admission::Closed)
     }
 
     /// Returns the system region, once it has reported in this term.
@@ -159,7 +164,7 @@ impl<'a> View<'a> {
     /// Returns the state of a damaged store's repair, or the outcome of a repair that has lately ended (H5).
     pub fn repair(&self, store: StoreId) -> Option<RepairStatus> {
         let Leader { meta, placement, repairs, .. } = self.leader;
-        repairs.status(Facts { at: self.at, meta, placement, is_hosted: self.is_hosted() }, store)
+        repairs.status(Facts { at: self.at, meta, placement, admission: self.leader.admission }, store)
     }
 
     /// Returns the time of this view, by the monotonic clock.

@@ -55,6 +55,11 @@ impl Store {
         self.repair.as_ref().is_some_and(|repair| repair.state == "drained")
     }
 
+    /// Whether the store's server has set its data aside for a rebuild, or does so now. Such a store never returns.
+    pub(crate) fn is_set_aside(&self) -> bool {
+        self.repair.as_ref().is_some_and(|repair| repair.state == "rebuilding")
+    }
+
     /// Its id.
     pub const fn id(&self) -> StoreId {
         StoreId(self.store.id)

@@ -83,6 +83,9 @@ pub struct Serving {
     pub wanted_voters: usize,
     /// Whether clients get routes. A new cluster gives none until all regions have had their voters.
     pub is_ready: bool,
+    /// Whether the cluster is one server with `--single`. An earlier release does not tell it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_single: bool,
     /// The voters whose clocks differ from the cluster's clock by more than C13 allows.
     pub clocks: Vec<Clock>,
 }

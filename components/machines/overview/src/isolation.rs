@@ -64,6 +64,17 @@ impl<'a> Locations<'a> {
         Vec::from_iter(BTreeSet::from_iter(zones.map(count)))
     }
 
+    /// The allowed zone for a further voter beside these. `None` if no known zone is emptier than the others. A new
+    /// zone is better then, and only a person can name it.
+    pub(crate) fn zone_for(&self, voters: &[u64], is_allowed: impl Fn(&str) -> bool) -> Option<String> {
+        let zones = self.zones_by_voters(voters);
+        let most = zones.last()?.0;
+        zones
+            .into_iter()
+            .find(|(voters, zone)| (*voters == 0 || *voters < most) && is_allowed(zone))
+            .map(|(_, zone)| zone)
+    }
+
     /// Whether a region has its majority in one zone. A rule that chooses zones is a decision, and no problem.
     pub(crate) fn has_majority_in_zone(&self, region: &Region) -> bool {
         let mut constraints = self.poll.rule_of(region).into_iter().flat_map(|rule| &rule.label_constraints);

@@ -9,6 +9,7 @@
 //! - The cluster is healthy only when that is proven: each key has one region, each region has a leader that serves and
 //!   all of its replicas, a new client is served, and repairs can proceed. A question without an answer is a problem
 //!   too.
+//! - Each problem has a remedy. A listed remedy is safe, and is not refused, as far as the poll shows.
 //! - The crate uses no network, clock or thread.
 //!
 //! Reading order: [`condition`], [`collection`], [`answers`], [`balance`], [`hosting`], [`trial`], [`quorum`],

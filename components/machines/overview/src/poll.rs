@@ -83,6 +83,18 @@ impl Poll {
         self.stores.iter().filter(is_missing).map(|store| store.store.id).collect()
     }
 
+    /// The store that answers at the address of a silent one: the server has started with an empty data directory.
+    pub(crate) fn successor(&self, store: &Store) -> Option<StoreId> {
+        let address = &store.store.address;
+        let sharing = self.stores.iter().filter(|other| !address.is_empty() && other.store.address == *address);
+        sharing.map(Store::id).find(|other| *other != store.id() && self.probes.answers.contains_key(other))
+    }
+
+    /// Whether the cluster is one server with `--single`, which admits no other.
+    pub(crate) fn is_single(&self) -> bool {
+        self.hosting.serving.as_ref().is_some_and(|serving| serving.is_single)
+    }
+
     /// The stores that serve transactions, by id.
     pub(crate) fn collections(&self) -> impl Iterator<Item = (u64, &Collection)> {
         self.probes.answers.iter().filter_map(|(store, now)| Some((store.0, now.collection.as_ref()?)))

@@ -15,6 +15,7 @@ mod outage;
 mod regions;
 mod repairs;
 mod rights;
+mod silence;
 mod standby;
 mod steps;
 mod stores;
@@ -26,7 +27,7 @@ mod watches;
 use std::collections::BTreeSet;
 
 use serde::Serialize;
-use types::remedy::{Advice, Condition};
+use types::remedy::Advice;
 use types::{Remedy, StoreId};
 
 pub use kind::Kind;
@@ -91,6 +92,7 @@ impl Problem {
 pub(crate) fn find(poll: &Poll, summary: &RegionSummary, unix_ms: u64) -> Vec<Problem> {
     let mut problems = regions::find(poll, summary);
     problems.extend(stores::find(poll, unix_ms));
+    problems.extend(silence::find(poll, summary));
     problems.extend(damage::find(poll));
     problems.extend(repairs::find(poll));
     problems.extend(balance::find(poll));
@@ -165,22 +167,6 @@ fn name(word: &str, ids: &BTreeSet<u64>) -> String {
     }
     let last = parts.pop().unwrap_or_default();
     if parts.is_empty() { format!("{word} {last}") } else { format!("{word}s {} and {last}", parts.join(", ")) }
-}
-
-/// The arguments of a recovery without these stores.
-fn recover(failed: &BTreeSet<u64>) -> String {
-    format!("recover --failed {}", failed.iter().map(u64::to_string).collect::<Vec<_>>().join(","))
-}
-
-/// The remedy for a quorum that silent stores have taken along. It names all silent stores, because a recovery needs
-/// all others.
-fn last_resort(poll: &Poll) -> Option<Remedy> {
-    // A store with shut engines answers, but never votes again (H5).
-    let shut = poll.probes.answers.iter().filter(|(_, now)| now.damage.as_ref().is_some_and(|damage| damage.is_shut));
-    let silent: BTreeSet<u64> =
-        poll.probes.silent.iter().chain(shut.map(|(store, _)| store)).map(|store| store.0).collect();
-    let args = recover(&silent).split(' ').map(str::to_owned).collect();
-    (!silent.is_empty()).then_some(Remedy::Run { args, only_if: Some(Condition::LostForGood) })
 }
 
 fn capital(text: &str) -> String {

@@ -10,7 +10,17 @@ use crate::units::Size;
 #[derive(Clone, Copy, Debug)]
 pub struct Advice<'a>(pub &'a [Remedy]);
 
-impl Advice<'_> {
+impl<'a> Advice<'a> {
+    /// The sentences, each with its remedies. A step with a condition has a sentence of its own, and so has a page.
+    pub fn sentences(self) -> impl Iterator<Item = (String, &'a [Remedy])> {
+        let is_plain = |remedy: &Remedy| remedy.condition().is_none() && !matches!(remedy, Remedy::Inspect { .. });
+        self.0.chunk_by(move |one, next| is_plain(one) && is_plain(next)).map(|remedies| {
+            let clauses = Vec::from_iter(remedies.chunk_by(are_alike).map(clause)).join(", or ");
+            let mut letters = clauses.chars();
+            (format!("{}{}.", letters.next().unwrap_or_default().to_ascii_uppercase(), letters.as_str()), remedies)
+        })
+    }
+
     /// Words about a problem, followed by the advice. Neither the words nor the result end with a full stop.
     pub fn after(self, finding: &str) -> String {
         let advice = self.to_string();
@@ -20,15 +30,7 @@ impl Advice<'_> {
 
 impl fmt::Display for Advice<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // A step with a condition has a sentence of its own, and so has a page.
-        let is_plain = |remedy: &Remedy| remedy.condition().is_none() && !matches!(remedy, Remedy::Inspect { .. });
-        let sentence = |remedies: &[Remedy]| {
-            let clauses = Vec::from_iter(remedies.chunk_by(are_alike).map(clause)).join(", or ");
-            let mut letters = clauses.chars();
-            format!("{}{}.", letters.next().unwrap_or_default().to_ascii_uppercase(), letters.as_str())
-        };
-        let sentences = self.0.chunk_by(|one, next| is_plain(one) && is_plain(next)).map(sentence);
-        f.write_str(&Vec::from_iter(sentences).join(" "))
+        f.write_str(&Vec::from_iter(self.sentences().map(|(sentence, _)| sentence)).join(" "))
     }
 }
 
@@ -98,7 +100,7 @@ fn premise(remedy: &Remedy, condition: Condition) -> String {
             match Vec::from_iter(args.iter().map(String::as_str))[..] {
                 ["store", "rebuild", store] => format!("the data of store {store} are"),
                 ["store", _, store, ..] => format!("store {store} is"),
-                ["recover", "--failed", stores, ..] if stores.contains(',') => "these stores are".to_owned(),
+                ["recover", "--failed", stores, ..] if stores.contains(',') => "the failed stores are".to_owned(),
                 ["recover", "--failed", store, ..] => format!("store {store} is"),
                 ["hold", ..] => "the hold's owner is".to_owned(),
                 ["upgrade", ..] => "a way back to the earlier release is".to_owned(),

@@ -31,7 +31,7 @@ impl MetaUpdate<'_> {
         if known.as_ref().is_some_and(|known| known.successor.is_some()) {
             return Ok(());
         }
-        let facts = Facts { at, meta: &self.meta, placement: self.placement, is_hosted: self.admission.is_some() };
+        let facts = Facts { at, meta: &self.meta, placement: self.placement, admission: self.admission };
         let damage = self.repairs.check_order(facts, store).map_err(|reason| CoordinatorError::Invalid { reason })?;
         let rebuild = known.unwrap_or_else(|| new_rebuild(at, store, damage));
         self.set_rebuild(RebuildRecord { is_ordered: true, ..rebuild });

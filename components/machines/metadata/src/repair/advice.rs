@@ -9,6 +9,7 @@ use types::{Remedy, StoreId};
 
 use super::step::Step;
 use super::{Case, Facts, Repairs};
+use crate::contract::config::Admission;
 use crate::contract::repair::RepairStatus;
 
 /// The page for a repair that no known step advances.
@@ -60,6 +61,13 @@ impl Step {
 impl Repairs {
     /// Returns the status of a damaged store that is at a step.
     pub(super) fn status_at(&self, facts: Facts<'_>, store: StoreId, case: &Case, step: &Step) -> RepairStatus {
+        // This server refuses other stores. They would not help either, because no replica has the damaged keys.
+        if facts.admission == Some(Admission::Closed) {
+            let finding = "it has the only copy of its keys. If the damage stays, keep its directory, and restore a backup \
+                           into a new cluster";
+            let restore = Remedy::inspect("docs/backup.md#restore-a-backup");
+            return RepairStatus::new(&case.damage, step.state(), finding.to_owned(), vec![restore]);
+        }
         let mut remedies = self.remedies(facts, store, case, step);
         if remedies.is_empty() {
             remedies.push(Remedy::inspect(PAGE));

@@ -28,6 +28,7 @@ use types::{Instant, Remedy, StoreId, Term, planted};
 
 use self::quorums::Evidence;
 use self::step::Step;
+use crate::contract::config::Admission;
 use crate::contract::repair::{RebuildRecord, RebuildStage, RepairChange, RepairStatus, bounded};
 use crate::contract::request::Moment;
 use crate::contract::store_info::DISCONNECTED_AFTER;
@@ -46,7 +47,8 @@ pub(crate) struct Facts<'a> {
     pub(crate) at: Moment,
     pub(crate) meta: &'a Meta,
     pub(crate) placement: &'a Placement,
-    pub(crate) is_hosted: bool,
+    /// `None` if the coordinator is a process of its own.
+    pub(crate) admission: Option<Admission>,
 }
 
 impl Facts<'_> {
@@ -185,8 +187,9 @@ impl Repairs {
         }
         let is_news = |it: &&RebuildRecord| it.stage == RebuildStage::Ended && it.age(facts.at.unix_ms) <= NOTICE;
         if let Some(own) = facts.meta.rebuilds.get(&store).filter(|own| own.successor.is_none()).filter(is_news) {
-            let detail = "other stores have its replicas: check its disk before its server joins as a new store";
-            return status(&own.damage, "drained", detail.to_owned(), Vec::new());
+            let finding = "other stores have its replicas: check its disk".to_owned();
+            let rejoin = Remedy::ReplaceDisk { store: Some(store), only_if: None };
+            return status(&own.damage, "drained", finding, vec![rejoin]);
         }
         let origin = facts.meta.origin_of(store).filter(is_news)?;
         let detail = format!("it has replaced the damaged store {} on the same disk: check that disk", origin.store);

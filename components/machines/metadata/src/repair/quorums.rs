@@ -67,7 +67,7 @@ impl Repairs {
     pub(super) fn check_connected(&self, facts: Facts<'_>, store: StoreId) -> Result<(), Step> {
         let cluster = facts.placement.cluster();
         // A region that has not reported may have any members.
-        if !cluster.table().is_complete() || facts.is_hosted && cluster.system().is_none() {
+        if !cluster.table().is_complete() || facts.admission.is_some() && cluster.system().is_none() {
             return Err(Step::Unheard);
         }
         let counts =

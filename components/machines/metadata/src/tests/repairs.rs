@@ -224,6 +224,24 @@ fn nothing_is_written_before_the_level_or_for_a_store_that_only_reports() {
 }
 
 #[test]
+fn a_store_that_only_reports_is_told_one_step_that_is_accepted() {
+    let remedies = |cluster: &Cluster| cluster.bench.view().repair(StoreId(3)).unwrap().remedies;
+    let mut cluster = Cluster::new();
+    cluster.damaged.soundness.as_mut().unwrap().server = None;
+    cluster.run(2);
+    assert!(matches!(remedies(&cluster)[..], [types::Remedy::AddServer { .. }]), "{:?}", remedies(&cluster));
+    cluster.register(4, 4).unwrap();
+    cluster.sound.push(4);
+    cluster.run(2);
+    assert_eq!(remedies(&cluster), [types::Remedy::run("store remove 3")]);
+
+    cluster.bench.admission = Some(crate::Admission::Closed);
+    cluster.bench.restart();
+    cluster.run(2);
+    assert_eq!(remedies(&cluster), [types::Remedy::inspect("docs/backup.md#restore-a-backup")]);
+}
+
+#[test]
 fn a_spare_store_takes_the_replicas_unless_it_is_unfit() {
     for (capacity, state) in [(10 * GIB, "draining"), (100_000 * GIB, "scrubbing")] {
         let mut cluster = Cluster::new();
@@ -251,7 +269,7 @@ fn people_are_told_of_a_drain_for_a_day_also_by_a_new_leader() {
     }
     assert_eq!(cluster.state(3), StoreState::Tombstone);
     cluster.bench.restart();
-    cluster.shows(3, "drained", "check its disk");
+    cluster.shows(3, "drained", "check its disk. Start the server of store 3 with an empty data directory");
     cluster.bench.pass(25 * 3600 * SECOND);
     assert_eq!(cluster.bench.view().repair(StoreId(3)), None);
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use types::{Remedy, StoreId};
 
 use super::steps::{self, Places};
-use super::{Kind, Problem, agree, count, last_resort, name};
+use super::{Kind, Problem, agree, count, name, silence};
 use crate::answers::Region;
 use crate::hosting::{Clock, Mode};
 use crate::isolation::{Locations, voters};
@@ -59,12 +59,12 @@ fn outage(poll: &Poll, error: &str) -> Problem {
     }
     let voters: BTreeSet<u64> = hosting.voters.iter().copied().collect();
     let mut steps = steps::reach(poll, |store| voters.contains(&store.0));
-    steps.extend(last_resort(poll));
-    let text = format!(
+    let mut text = format!(
         "The coordinator has no leader. It needs most of its voters, on {}. Transactions and new clients wait, and no \
          region is moved.",
         name("store", &voters)
     );
+    silence::offer_recovery(poll, &mut text, &mut steps);
     Problem::new(Kind::CoordinatorLeaderless, text, steps).of_stores(&voters)
 }
 
@@ -121,8 +121,8 @@ fn new_voter(poll: &Poll, missing: &BTreeSet<u64>, lacking: usize) -> Option<Rem
         return steps::cuts(poll).next().is_none().then_some(wait);
     }
     let working = Vec::from_iter(voters.iter().copied().filter(|store| !missing.contains(store)));
-    let emptiest = Locations::of(poll).zones_by_voters(&working).into_iter().map(|(_, zone)| zone);
-    Some(Remedy::AddServer { labels: poll.settings.location_labels.iter().cloned().zip(emptiest).take(1).collect() })
+    let zone = Locations::of(poll).zone_for(&working, |_| true);
+    Some(Remedy::AddServer { labels: poll.settings.location_labels.first().cloned().zip(zone).into_iter().collect() })
 }
 
 fn clock(&Clock { store_id, ahead_ms }: &Clock) -> Problem {

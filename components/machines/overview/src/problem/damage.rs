@@ -26,8 +26,10 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
 
 pub(super) fn notices(poll: &Poll) -> impl Iterator<Item = String> {
     poll.stores.iter().chain(poll.removed.iter().filter(|store| store.is_drained())).filter_map(|store| {
-        let (id, Repair { state, cause, detail, .. }) = (store.id(), store.repair.as_ref()?);
+        let (id, Repair { state, cause, detail, finding, .. }) = (store.id(), store.repair.as_ref()?);
         if store.is_drained() {
+            // The advice is done when the server has joined again.
+            let detail = finding.as_ref().filter(|_| poll.successor(store).is_some()).unwrap_or(detail);
             return Some(format!("Store {id} was damaged: {}. {}.", cause.trim_end_matches('.'), capital(detail)));
         }
         (state == REBUILT).then(|| format!("Store {id} is new: {detail}."))
@@ -63,7 +65,10 @@ fn damaged(poll: &Poll, store: &Store) -> Option<Problem> {
             wait("its next tries", VERDICT_TIME),
         ),
     };
-    let text = format!("Store {id} {is}{of}: {}. {}.", cause.trim_end_matches('.'), capital(next));
+    let mut text = format!("Store {id} {is}{of}: {}. {}.", cause.trim_end_matches('.'), capital(next));
+    if own.is_some_and(|own| own.is_lasting && !own.is_shut) {
+        text += " A damaged store does not compact its files, so its disk fills up.";
+    }
     Some(Problem::of_store(Kind::StoreDamaged, id, text, steps).of_regions(&regions))
 }
 

@@ -6,7 +6,7 @@ use types::range::HexKey;
 use types::{Remedy, StoreId};
 
 use super::steps::{self, Places};
-use super::{Kind, Problem, agree, capital, last_resort, name};
+use super::{Kind, Problem, agree, capital, name, silence};
 use crate::answers::{Peer, Region, Store};
 use crate::condition::RegionCondition;
 use crate::isolation::voters;
@@ -58,10 +58,10 @@ fn without_quorum(poll: &Poll, summary: &RegionSummary) -> Vec<Problem> {
             Loss::NoLeader => ("the members elect no leader".to_owned(), BTreeSet::new()),
         };
         let have = agree(&regions, "has", "have");
-        let rest = || format!("{have} no quorum: {why}. The keys can be neither read nor written.");
+        let mut rest = format!("{have} no quorum: {why}. The keys can be neither read nor written.");
         let mut steps = steps::reach(poll, |store| stores.is_empty() || stores.contains(&store.0));
-        steps.extend(last_resort(poll));
-        Some(of_regions(Kind::NoQuorum, &regions, steps, rest)?.of_stores(&stores))
+        silence::offer_recovery(poll, &mut rest, &mut steps);
+        Some(of_regions(Kind::NoQuorum, &regions, steps, || rest)?.of_stores(&stores))
     };
     lost.into_iter().filter_map(problem).collect()
 }
@@ -99,10 +99,12 @@ fn without_region(poll: &Poll) -> Option<Problem> {
     let from = key(&first.start, "first");
     let to = key(&first.end, "last");
     let more = if gaps.len() > 1 { format!(", and for {} more ranges", gaps.len() - 1) } else { String::new() };
-    let text = format!(
+    let mut text = format!(
         "The coordinator knows no region for the keys from {from} to {to}{more}. Clients cannot find these keys."
     );
-    Some(Problem::new(Kind::NoRegion, text, steps::reach_all(poll)))
+    let mut steps = steps::reach_all(poll);
+    silence::offer_recovery(poll, &mut text, &mut steps);
+    Some(Problem::new(Kind::NoRegion, text, steps))
 }
 
 fn short_of_replicas(poll: &Poll, summary: &RegionSummary) -> Option<Problem> {
@@ -125,7 +127,13 @@ fn short_of_replicas(poll: &Poll, summary: &RegionSummary) -> Option<Problem> {
     } else {
         format!("the members on {} are out of reach", name("store", &stores))
     };
-    let rest = || format!("{} a replica: {why}.", agree(&summary.short, "lacks", "lack"));
+    let level = match poll.settings.isolation_level.as_str() {
+        "" => String::new(),
+        level => {
+            format!(" A new replica needs a store whose label {level:?} differs from those of the other replicas.")
+        }
+    };
+    let rest = || format!("{} a replica: {why}.{level}", agree(&summary.short, "lacks", "lack"));
     let mut steps = steps::reach(poll, |store| stores.contains(&store.0));
     steps.extend(new_replicas(poll, short));
     Some(of_regions(Kind::ReplicasMissing, &summary.short, steps, rest)?.of_stores(&stores))
@@ -200,7 +208,10 @@ fn members(poll: &Poll, summary: &RegionSummary) -> Vec<Problem> {
         let text = format!("The {members} of {} on store {store} {is} {state}.", name("region", &regions));
         let mut steps = steps::reach(poll, |other| other == store);
         if !poll.probes.silent.contains(&store) && steps.is_empty() {
-            steps = catching_up(&regions);
+            // A full store takes no entries and no snapshot.
+            let is_full = poll.probes.answers.get(&store).is_some_and(|now| now.disk_full);
+            let full = poll.stores.iter().find(|known| is_full && known.id() == store);
+            steps = full.map_or_else(|| catching_up(&regions), |full| vec![steps::free_space(poll, full)]);
         }
         Problem::of_store(kind, store, text, steps).of_regions(&regions)
     };

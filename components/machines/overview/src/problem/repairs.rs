@@ -12,8 +12,10 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
     let mut problems = Vec::new();
     if let Some(setting) = poll.settings.halted_by {
         let text = format!("Repairs are switched off by the setting {setting}: a lost replica is not replaced.");
-        let default = if setting == "schedule.halt-scheduling" { "false" } else { "64" };
-        let step = Remedy::run(&format!("config set {setting} {default}"));
+        let step = match setting {
+            "schedule.halt-scheduling" => Remedy::run("config set schedule.halt-scheduling false"),
+            _ => Remedy::run("config set schedule.replica-schedule-limit 64"),
+        };
         problems.push(Problem::new(Kind::RepairsStalled, text, [step]));
     }
     for store in poll.stores.iter().filter(|store| poll.lasting.contains(&PendingFinding::Drain(store.id()))) {

@@ -17,10 +17,11 @@ const LOW_SPACE_RATIO: f64 = 0.8;
 const SPACE_MARGIN: f64 = 0.05;
 
 /// The steps that bring these stores back, as far as they are silent or cut off. A store that was given up cannot
-/// return.
+/// return, and neither can one whose server runs as another store.
 pub(super) fn reach(poll: &Poll, is_meant: impl Fn(StoreId) -> bool) -> Vec<Remedy> {
-    let stores = poll.stores.iter().map(Store::id);
-    let silent = Vec::from_iter(stores.filter(|id| is_meant(*id) && poll.probes.silent.contains(id)).take(NAMED));
+    let silent = poll.stores.iter().filter(|store| is_meant(store.id()) && poll.probes.silent.contains(&store.id()));
+    let silent = silent.filter(|store| !store.is_set_aside() && poll.successor(store).is_none());
+    let silent = Vec::from_iter(silent.map(Store::id).take(NAMED));
     let starts = silent.iter().copied().map(Remedy::start);
     let links = silent.iter().map(|store| Remedy::RepairLink { stores: vec![*store] });
     let cuts = cuts(poll).filter(|pair| pair.iter().any(|store| is_meant(*store))).take(NAMED);
@@ -63,7 +64,7 @@ pub(super) fn free_space(poll: &Poll, store: &Store) -> Remedy {
 }
 
 /// A new server for the first of these regions for which no store can take a replica. `leaves` tells the members that
-/// a region has to replace. The result is `None` if each region has a store, or if no fitting zone is known.
+/// a region has to replace. `None` if each region has a store, or if the cluster admits no server.
 pub(super) fn new_server<'a>(
     poll: &Poll,
     regions: impl Iterator<Item = &'a Region>,
@@ -108,8 +109,11 @@ impl<'a> Places<'a> {
         self.spares(&voters).any(fits)
     }
 
-    /// A new server with the labels that the region's rule asks for, in the zone where the region has the fewest voters.
+    /// A new server with the labels of the region's rule, in the zone where the region has the fewest voters.
     pub(super) fn server_for(&self, region: &Region, leaves: impl Fn(&Region, u64) -> bool) -> Option<Remedy> {
+        if self.poll.is_single() {
+            return None;
+        }
         let staying = Vec::from_iter(crate::isolation::voters(region).filter(|store| !leaves(region, *store)));
         let constraints = self.constraints(region);
         let wanted = constraints.iter().filter(|constraint| constraint.op == Op::In);
@@ -117,12 +121,8 @@ impl<'a> Places<'a> {
             wanted.filter_map(|wanted| Some((wanted.key.clone(), wanted.values.first()?.clone()))).collect();
         if let Some(key) = self.poll.settings.location_labels.first() {
             let of_zone = || constraints.iter().filter(|constraint| constraint.key == *key);
-            let mut zones = self.locations.zones_by_voters(&staying).into_iter();
-            let zone = zones.find(|(_, zone)| of_zone().all(|constraint| constraint.allows(Some(zone))));
-            if self.poll.settings.isolation_level == *key && zone.as_ref().is_none_or(|(voters, _)| *voters > 0) {
-                return None;
-            }
-            labels.extend(zone.map(|(_, zone)| (key.clone(), zone)));
+            let is_allowed = |zone: &str| of_zone().all(|constraint| constraint.allows(Some(zone)));
+            labels.extend(self.locations.zone_for(&staying, is_allowed).map(|zone| (key.clone(), zone)));
         }
         Some(Remedy::AddServer { labels })
     }

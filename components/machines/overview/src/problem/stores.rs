@@ -3,11 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use types::remedy::Condition;
 use types::{Remedy, StoreId};
 
-use super::{Kind, NAMED, Problem, count, name, recover, steps};
-use crate::answers::{BlobGarbage, Store};
+use super::{Kind, NAMED, Problem, count, name, silence, steps};
+use crate::answers::{BlobGarbage, Store, StoreNow};
 use crate::poll::{PendingFinding, Poll};
 
 /// A disk with less than this part of it free is nearly full. The space that a store keeps back for itself does not
@@ -50,25 +49,10 @@ pub(super) fn find(poll: &Poll, unix_ms: u64) -> Vec<Problem> {
 }
 
 fn of_store(poll: &Poll, store: &Store, unix_ms: u64) -> Vec<Problem> {
-    let (id, identity, status) = (store.id(), &store.store, &store.status);
+    let (id, status) = (store.id(), &store.status);
     let mut problems = Vec::new();
     let mut add = |kind, text, steps: &[Remedy]| problems.push(Problem::of_store(kind, id, text, steps.to_vec()));
     let now = poll.probes.answers.get(&id);
-    let state = identity.state_name.as_str();
-    if let Some(cause) = poll.probes.unanswered.get(&id) {
-        if poll.probes.silent.contains(&id) {
-            let text = format!("Store {id} ({}) does not answer: {cause}.", identity.address);
-            add(Kind::StoreSilent, text, &steps::reach(poll, |store| store == id));
-        } else {
-            let text = format!(
-                "The status port of store {id} does not answer ({cause}). The coordinator heard from the store a moment ago."
-            );
-            add(Kind::StatusSilent, text, &[]);
-        }
-    } else if ["Disconnected", "Down"].contains(&state) {
-        let text = format!("Store {id} ({}) is {state}: the coordinator does not hear from it.", identity.address);
-        add(Kind::StoreSilent, text, &[Remedy::RepairLink { stores: vec![id] }]);
-    }
     let is_full = status.capacity() > 0 && status.available() == 0;
     let space = || steps::space(poll, &[id.0].into());
     if is_full || now.is_some_and(|now| now.disk_full) {
@@ -127,14 +111,12 @@ fn of_store(poll: &Poll, store: &Store, unix_ms: u64) -> Vec<Problem> {
     if let Some(vitals) = now.vitals.as_ref().filter(|vitals| vitals.cordoned > 0) {
         let replicas = count(vitals.cordoned, "replica");
         let text = format!("A recovery has stopped {replicas} on store {id}, and has not ended.");
-        let command = format!("{} --accept newest", recover(&vitals.banned));
-        let repeat = (!vitals.banned.is_empty()).then(|| Remedy::run_irreversible(&command, Condition::LostForGood));
+        let repeat = (!vitals.banned.is_empty()).then(|| silence::recovery(&vitals.banned, "newest"));
         add(Kind::RecoveryUnfinished, text, repeat.as_slice());
     }
     if !now.is_serving() {
         let text = format!("Store {id} does not serve: its state is \"{}\".", now.state);
-        let wait = Remedy::wait("the end of its start or stop", 1, START_TIME);
-        add(Kind::StoreNotServing, text, &[wait, Remedy::inspect(Kind::StoreNotServing.page())]);
+        add(Kind::StoreNotServing, text, &back_to_service(id, now));
     }
     let differing: BTreeSet<u64> = now.differing_regions.iter().map(|found| found.region_id).collect();
     if !differing.is_empty() {
@@ -153,6 +135,18 @@ fn of_store(poll: &Poll, store: &Store, unix_ms: u64) -> Vec<Problem> {
         problems.push(Problem::of_store(Kind::NoQuorum, id, text, steps::reach_all(poll)));
     }
     problems
+}
+
+/// The steps for a store that answers, and does not serve. A store with shut engines waits for its repair.
+fn back_to_service(store: StoreId, now: &StoreNow) -> Vec<Remedy> {
+    match now.state.as_str() {
+        "removed" => vec![Remedy::ReplaceDisk { store: Some(store), only_if: None }],
+        "starting" | "stopping" if now.damage.is_none() => {
+            let wait = Remedy::wait("the end of its start or stop", now.replaying.max(1), START_TIME);
+            vec![wait, Remedy::inspect(Kind::StoreNotServing.page())]
+        }
+        _ => Vec::new(),
+    }
 }
 
 /// The command that moves the leaders off a slow store, if another store is well. The coordinator does that by itself

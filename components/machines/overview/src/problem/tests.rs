@@ -1,4 +1,6 @@
 #![allow(clippy::unwrap_used)]
+mod remedies;
+
 use serde_json::{Value, json};
 
 use super::*;
@@ -118,8 +120,9 @@ fn regions_without_a_quorum_come_first() {
     let kinds: Vec<Kind> = problems.iter().map(|problem| problem.kind).collect();
     assert_eq!(kinds, [Kind::NoQuorum, Kind::StoreSilent, Kind::StoreSilent, Kind::ReplicasMissing]);
     let expected = "Regions 7 and 9 have no quorum: stores 2 and 3 do not answer. The keys can be neither read nor written. \
-        Start stores 2 and 3, or repair the network of stores 2 and 3. \
-        If these stores are lost for good, run `raftyard ctl recover --failed 2,3`.";
+        Before a recovery, read its plan with `raftyard ctl recover --failed 2,3`, and switch the stores off for good. \
+        Start stores 2 and 3, or repair the network of stores 2 and 3. If the failed stores are lost for good, \
+        run `raftyard ctl recover --failed 2,3 --accept newest` (this cannot be undone).";
     assert_eq!(problems[0].text, expected);
     assert_eq!((&problems[0].region_ids[..], &problems[0].store_ids[..]), (&[7, 9][..], &[2, 3][..]));
     assert_eq!(
@@ -424,10 +427,7 @@ fn a_damaged_store_is_named_with_its_next_step() {
     assert!(text(false, Value::Null).starts_with("Store 3 cannot read its data in region 9: bad 000012.sst. It tries"));
     assert!(text(true, Value::Null).contains("replace it"));
     let repair = json!({ "cause": "bad 000012.sst", "state": "scrubbing", "detail": "it waits" });
-    assert_eq!(
-        text(true, repair),
-        "Store 3 is damaged in region 9: bad 000012.sst. It waits. See docs/failures.md#a-stores-disk-is-damaged-or-lost."
-    );
+    assert!(text(true, repair).starts_with("Store 3 is damaged in region 9: bad 000012.sst. It waits. "));
 
     let mut poll = proven();
     poll.stores[2].repair = serde_json::from_value(json!({ "state": "rebuilt", "detail": "check its disk" })).unwrap();
@@ -773,7 +773,7 @@ const SYSTEM: u64 = 5;
 
 /// A healthy cluster whose three stores host the coordinator.
 fn hosted() -> Poll {
-    let serving = Some(Serving { wanted_voters: 3, is_ready: true, clocks: Vec::new() });
+    let serving = Some(Serving { wanted_voters: 3, is_ready: true, ..Serving::default() });
     let region_id = Some(SYSTEM);
     let leader = Some(2);
     let voters = vec![1, 2, 3];

@@ -27,8 +27,14 @@ pub(super) async fn show(State(bridge): State<Bridge>) -> Json<Hosting> {
     };
     let clock = |(store, ahead_ms): (StoreId, i64)| Clock { store_id: store.0, ahead_ms };
     let clocks = status.clocks_off_ms.into_iter().map(clock).collect();
-    let serving =
-        |view: View<'_>| Ok(Serving { wanted_voters: view.wanted_voters(), is_ready: view.is_ready(), clocks });
+    let serving = |view: View<'_>| {
+        Ok(Serving {
+            wanted_voters: view.wanted_voters(),
+            is_ready: view.is_ready(),
+            is_single: view.is_single(),
+            clocks,
+        })
+    };
     Json(Hosting {
         mode,
         cluster_id: ident.map(|ident| ident.cluster.0),

@@ -1,0 +1,271 @@
+//! The remedies of problems, as programs get them.
+
+use std::time::Duration;
+
+use types::remedy::{Advice, Condition, GENERAL_PAGE};
+
+use super::*;
+
+/// The JSON of the remedies of the first problem of a kind.
+#[track_caller]
+fn remedies(poll: &Poll, kind: Kind) -> Value {
+    let problem = find(poll).into_iter().find(|problem| problem.kind == kind);
+    json!(problem.unwrap_or_else(|| panic!("no {kind:?} in {:?}", texts(poll))).remedies)
+}
+
+/// The acts of these remedies.
+#[track_caller]
+fn acts(poll: &Poll, kind: Kind) -> String {
+    let remedies = remedies(poll, kind);
+    Vec::from_iter(remedies.as_array().unwrap().iter().map(|remedy| remedy["do"].as_str().unwrap())).join(" ")
+}
+
+fn if_lost(command: &str) -> Value {
+    let args = Vec::from_iter(command.split(' '));
+    json!({ "do": "run", "args": args, "if": "lost-for-good", "irreversible": true })
+}
+
+/// Adds an empty store that runs.
+fn join(poll: &mut Poll, id: u64, address: &str) {
+    let mut store = poll.stores[0].clone();
+    (store.store.id, store.store.address) = (id, address.to_owned());
+    poll.stores.push(store);
+    poll.probes.answers.insert(StoreId(id), StoreNow { vitals: Some(Vitals::default()), ..StoreNow::default() });
+}
+
+/// [`hosted`], in which store 3 has been silent for a minute.
+fn without_third() -> Poll {
+    let mut poll = hosted();
+    silence(&mut poll, &[3]);
+    poll.stores[2].store.state_name = "Disconnected".to_owned();
+    poll
+}
+
+/// Removes store 3 as lost. Its regions still name it.
+fn give_up_third(poll: &mut Poll) {
+    let third = poll.stores.remove(2);
+    poll.removed.push(third);
+}
+
+#[test]
+fn each_remedy_has_its_json_and_its_words() {
+    let store = Some(StoreId(3));
+    let lost = Some(Condition::LostForGood);
+    let labels = [("zone".to_owned(), "a".to_owned())].into();
+    let all = [
+        (Remedy::run("store evict 3"), json!({ "do": "run", "args": ["store", "evict", "3"] })),
+        (Remedy::start(StoreId(3)), json!({ "do": "start", "store": 3 })),
+        (Remedy::Stop { store: None }, json!({ "do": "stop" })),
+        (Remedy::run_irreversible("store remove 3 --lost", Condition::LostForGood), if_lost("store remove 3 --lost")),
+        (Remedy::RestoreFiles { path: "/data/log".into() }, json!({ "do": "restore-files", "path": "/data/log" })),
+        (Remedy::FreeSpace { store, bytes: 2048 }, json!({ "do": "free-space", "store": 3, "bytes": 2048 })),
+        (
+            Remedy::ReplaceDisk { store, only_if: lost },
+            json!({ "do": "replace-disk", "store": 3, "if": "lost-for-good" }),
+        ),
+        (Remedy::RepairLink { stores: vec![StoreId(1), StoreId(2)] }, json!({ "do": "repair-link", "stores": [1, 2] })),
+        (Remedy::AddServer { labels }, json!({ "do": "add-server", "labels": { "zone": "a" } })),
+        (
+            Remedy::DeleteKeys { prefix: String::new() },
+            json!({ "do": "delete-keys", "prefix": "", "if": "not-wanted", "irreversible": true }),
+        ),
+        (
+            Remedy::wait("copies", 12, Duration::from_secs(600)),
+            json!({ "do": "wait", "for": "copies", "left": 12, "within_seconds": 600 }),
+        ),
+        (Remedy::inspect("docs/failures.md#recover"), json!({ "do": "inspect", "page": "docs/failures.md#recover" })),
+    ];
+    for (remedy, json) in &all {
+        assert_eq!((&json!(remedy), &serde_json::from_value::<Remedy>(json.clone()).unwrap()), (json, remedy));
+    }
+    let all = all.map(|(remedy, _)| remedy);
+    let expected = [
+        "Run `raftyard ctl store evict 3`, or start store 3, or stop this server and keep its data.",
+        "If store 3 is lost for good, run `raftyard ctl store remove 3 --lost` (this cannot be undone).",
+        "Bring back /data/log, or free 2.00 KiB on the disk of store 3.",
+        "If its data are lost for good, start the server of store 3 with an empty data directory, and keep the old one aside.",
+        "Repair the network between stores 1 and 2, or add a store with `--labels zone=a`.",
+        "If some keys are no longer needed, delete them (this cannot be undone).",
+        "Wait for copies (12 are left).",
+        "See docs/failures.md#recover.",
+    ];
+    assert_eq!(Advice(&all).to_string(), expected.join(" "));
+}
+
+#[test]
+fn a_remedy_that_is_not_fully_understood_becomes_a_page() {
+    for json in [
+        json!({ "do": "dance", "store": "three" }),
+        json!({ "do": "run", "args": ["store"], "if": "it-rains" }),
+        json!({ "do": "run", "args": ["store"], "irreversible": true }),
+        json!({ "do": "start", "store": 3, "if": "lost-for-good" }),
+        json!("start"),
+    ] {
+        assert_eq!(serde_json::from_value::<Remedy>(json.clone()).unwrap(), Remedy::inspect(GENERAL_PAGE), "{json}");
+    }
+}
+
+#[test]
+fn the_words_of_an_earlier_server_are_shown_with_a_page() {
+    let mut poll = proven();
+    let detail = "store 2 is damaged too; `raftyard ctl store rebuild 3` rebuilds it";
+    let repair = json!({ "kind": "unreadable", "cause": "7.sst", "state": "needs-operator", "detail": detail });
+    poll.stores[2].repair = serde_json::from_value(repair).unwrap();
+    let because = "every store has a replica already: add a store";
+    let waiting = json!([{ "regions": 2, "because": because, "needs_people": true }]);
+    poll.stores[0].draining = serde_json::from_value(json!({ "regions": 2, "moving": 0, "waiting": waiting })).unwrap();
+    for (kind, words) in [(Kind::StoreDamaged, &detail[1..]), (Kind::RepairsStalled, because)] {
+        assert_eq!(remedies(&poll, kind), json!([{ "do": "inspect", "page": kind.page() }]));
+        assert!(text(&poll, kind).contains(words), "{}", text(&poll, kind));
+    }
+}
+
+#[test]
+fn a_silent_store_is_given_up_only_when_the_coordinator_would_accept_that() {
+    let mut poll = without_third();
+    assert_eq!(acts(&poll, Kind::StoreSilent), "start repair-link run replace-disk");
+    assert_eq!(remedies(&poll, Kind::StoreSilent)[2], if_lost("store remove 3 --lost"));
+    assert_eq!(remedies(&poll, Kind::StoreSilent)[3]["if"], "lost-for-good");
+
+    let separate = Poll { hosting: Hosting::default(), ..poll.clone() };
+    assert_eq!(acts(&separate, Kind::StoreSilent), "start repair-link run");
+
+    type Change = fn(&mut Poll);
+    let refusals: [Change; 4] = [
+        |poll| poll.stores[2].store.state_name = "Up".to_owned(),
+        |poll| silence(poll, &[1]),
+        |poll| poll.regions.truncate(1),
+        |poll| poll.pd_error = Some("not leader".to_owned()),
+    ];
+    for change in refusals {
+        let mut poll = poll.clone();
+        change(&mut poll);
+        for problem in find(&poll).iter().filter(|problem| problem.kind == Kind::StoreSilent) {
+            assert!(problem.remedies.iter().all(|remedy| remedy.condition().is_none()), "{problem:?}");
+        }
+    }
+
+    (poll.stores[2].store.state_name, poll.stores[2].draining) = ("Offline".to_owned(), Some(Default::default()));
+    assert_eq!(acts(&poll, Kind::StoreSilent), "start repair-link");
+    poll.stores[0].store.last_heartbeat = 21_000_000_000;
+    assert_eq!(remedies(&poll, Kind::StoreSilent)[2], if_lost("store remove 3 --lost"));
+}
+
+#[test]
+fn a_dead_store_whose_replicas_are_replaced_is_no_critical_problem() {
+    let mut poll = without_third();
+    join(&mut poll, 4, "store-4:1");
+    poll.regions.iter_mut().for_each(|region| region.peers[2].store_id = 4);
+    assert_eq!(kinds(&poll)[0], Kind::StoreSilent, "it has a voter of the coordinator");
+    poll.hosting.voters[2] = 4;
+    let [problem] = &find(&poll)[..] else { panic!("{:?}", texts(&poll)) };
+    assert!(problem.kind == Kind::StoreVacant && !problem.is_critical && lasting(&poll).outage.is_none());
+    assert_eq!(json!(problem.remedies.last()), if_lost("store remove 3 --lost"));
+}
+
+#[test]
+fn an_emptied_disk_leads_to_the_removal_of_its_old_store() {
+    let mut poll = without_third();
+    join(&mut poll, 4, "store-3:1");
+    assert_eq!(remedies(&poll, Kind::StoreSilent), json!([if_lost("store remove 3 --lost")]));
+    assert!(find(&poll).iter().all(|problem| !problem.remedies.contains(&Remedy::start(StoreId(3)))));
+    give_up_third(&mut poll);
+    assert_eq!(remedies(&poll, Kind::ReplicasMissing), json!([Remedy::wait_for_copies(2)]));
+}
+
+#[test]
+fn nobody_is_told_to_start_a_store_that_its_server_has_set_aside() {
+    let mut poll = without_third();
+    join(&mut poll, 4, "elsewhere:1");
+    let repair = json!({ "state": "rebuilding", "finding": "it has joined", "remedies": [Remedy::wait_for_copies(2)] });
+    poll.stores[2].repair = serde_json::from_value(repair).unwrap();
+    poll.stores[2].draining = Some(Default::default());
+    assert_eq!(kinds(&poll), [Kind::StoreDamaged, Kind::ReplicasMissing, Kind::CoordinatorVotersMissing]);
+    for problem in find(&poll) {
+        assert!(matches!(problem.remedies[..], [Remedy::Wait { .. }]), "{problem:?}");
+    }
+}
+
+#[test]
+fn a_recovery_is_the_last_resort_and_only_for_stores_that_take_a_quorum() {
+    let mut poll = without_third();
+    vitals(&mut poll, 2).led.remove(&7);
+    assert_eq!(acts(&poll, Kind::NoQuorum), "start repair-link", "two voters of three run");
+    silence(&mut poll, &[2]);
+    assert_eq!(acts(&poll, Kind::NoQuorum), "start start repair-link repair-link run");
+    assert_eq!(remedies(&poll, Kind::NoQuorum)[4], if_lost("recover --failed 2,3 --accept newest"));
+    poll.regions[1].peers.remove(0);
+    assert_eq!(remedies(&poll, Kind::NoQuorum)[4], if_lost("recover --failed 2,3 --accept all"));
+    silence(&mut poll, &[1]);
+    assert!(!acts(&poll, Kind::NoQuorum).contains("run"), "no store is left to recover from");
+}
+
+#[test]
+fn a_new_server_gets_the_zone_that_its_regions_have_lost() {
+    let in_zone_c = json!([{ "do": "add-server", "labels": { "zone": "c" } }]);
+    let mut poll = located(without_third(), "zone", ["a/1", "b/1", "c/1"]);
+    give_up_third(&mut poll);
+    assert_eq!(remedies(&poll, Kind::CoordinatorVotersMissing), in_zone_c);
+    // Release 0.5.0 forgets the labels of a removed store.
+    let forgetful = Poll { removed: Vec::new(), ..poll.clone() };
+    assert_eq!(remedies(&forgetful, Kind::ReplicasMissing), json!([{ "do": "add-server", "labels": {} }]));
+    join(&mut poll, 4, "store-4:1");
+    assert_eq!(remedies(&poll, Kind::ReplicasMissing), in_zone_c, "store 4 is in zone a");
+
+    poll.settings.isolation_level.clear();
+    assert_eq!(acts(&poll, Kind::ReplicasMissing), "wait");
+    poll.regions.iter_mut().for_each(|region| region.peers[2].store_id = 4);
+    poll.hosting.voters[2] = 4;
+    assert_eq!(remedies(&poll, Kind::NotIsolated), in_zone_c);
+    join(&mut poll, 5, "store-5:1");
+    poll.stores[3].store.labels = poll.removed[0].store.labels.clone();
+    assert_eq!(acts(&poll, Kind::NotIsolated), "wait");
+}
+
+#[test]
+fn a_full_disk_asks_for_a_server_only_if_that_helps() {
+    let mut poll = hosted();
+    poll.stores[2].status.available_bytes = Some(0);
+    assert_eq!(acts(&poll, Kind::DiskFull), "free-space add-server delete-keys");
+    assert_eq!(remedies(&poll, Kind::DiskFull)[0]["bytes"], 333, "a quarter of the larger disk is free");
+
+    let mut single = poll.clone();
+    single.hosting.serving.as_mut().unwrap().is_single = true;
+    assert_eq!(acts(&single, Kind::DiskFull), "free-space delete-keys");
+    join(&mut poll, 4, "store-4:1");
+    assert_eq!(acts(&poll, Kind::DiskFull), "free-space delete-keys");
+}
+
+#[test]
+fn a_damaged_store_says_that_it_does_not_compact() {
+    let mut poll = proven();
+    for (is_lasting, is_shut, compacts) in [(false, false, true), (true, false, false), (true, true, true)] {
+        let damage = json!({ "cause": "7.sst", "is_lasting": is_lasting, "is_shut": is_shut });
+        poll.probes.answers.get_mut(&StoreId(3)).unwrap().damage = serde_json::from_value(damage).unwrap();
+        assert_eq!(text(&poll, Kind::StoreDamaged).contains("does not compact"), !compacts, "{is_lasting} {is_shut}");
+    }
+}
+
+#[test]
+fn a_wait_is_not_offered_where_nothing_advances() {
+    let mut poll = proven();
+    vitals(&mut poll, 3).behind = [9].into();
+    assert_eq!(acts(&poll, Kind::MembersPending), "wait inspect");
+    poll.probes.answers.get_mut(&StoreId(3)).unwrap().disk_full = true;
+    assert_eq!(acts(&poll, Kind::MembersPending), "free-space");
+    for (state, expected) in [("starting", "wait inspect"), ("failed", "inspect"), ("removed", "replace-disk")] {
+        poll.probes.answers.get_mut(&StoreId(3)).unwrap().state = state.to_owned();
+        assert_eq!(acts(&poll, Kind::StoreNotServing), expected);
+    }
+}
+
+#[test]
+fn the_name_of_a_hold_stays_one_argument() {
+    let text = |name: &str| {
+        let holds = vec![HoldRow { name: name.to_owned(), timestamp: 1, age_seconds: 9000, left_seconds: 100 }];
+        text(&Poll { holds, ..collecting(|_, _| {}) }, Kind::HoldForgotten)
+    };
+    assert!(text("it's; $(true)").contains(r"`raftyard ctl hold remove 'it'\''s; $(true)'`"));
+    assert!(text("--yes").contains("`raftyard ctl hold remove -- --yes`"));
+    assert!(!text("a`b").contains("hold remove") && !text("a\nb").contains('\n'));
+}
