@@ -77,7 +77,7 @@ pub fn run() -> ExitCode {
             let has_timeout = source == Some(ValueSource::CommandLine);
             let args = ctl::CtlArgs { has_timeout, ..args };
             ctl::run(&args).map_err(|error| {
-                let remedies = if args.json { error.remedies() } else { Vec::new() };
+                let remedies = if args.json { error.remedies(&args.command) } else { Vec::new() };
                 Failure::from(error).with_remedies(remedies)
             })
         }
@@ -127,6 +127,7 @@ mod tests {
     use clap::error::ErrorKind::{
         DisplayHelp, DisplayHelpOnMissingArgumentOrSubcommand, InvalidValue, MissingSubcommand, ValueValidation,
     };
+    use overview::watches::HoldRow;
 
     use super::*;
     use crate::playground::words::split_words;
@@ -154,7 +155,9 @@ mod tests {
         if let Ok(entries) = path.read_dir() {
             return entries.flatten().map(|entry| code(&entry.path())).collect();
         }
-        if path.extension().is_none_or(|extension| extension != "rs") || path.ends_with("src/hints.rs") {
+        // These files put commands together, and have none of their own.
+        let is_frame = ["src/hints.rs", "remedy/words.rs"].iter().any(|file| path.ends_with(file));
+        if path.extension().is_none_or(|extension| extension != "rs") || is_frame {
             return String::new();
         }
         let text = std::fs::read_to_string(path).expect("a source is text");
@@ -189,6 +192,49 @@ mod tests {
             }
         }
         assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    }
+
+    /// A program runs these as they are, so the help of a family of commands is not enough, as it is for a hint.
+    #[test]
+    fn each_command_of_a_remedy_is_complete() {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+        let code = ["src", "components"].map(|folder| code(&root.join(folder))).concat();
+        let calls = ["Remedy::run(", "Remedy::run_irreversible("].map(|call| code.match_indices(call));
+        let command = |(at, call): (usize, &str)| {
+            // The argument is a string, or a variable `command` that was made of one.
+            let is_variable = code[at + call.len()..].trim_start().starts_with("&command");
+            let from = if is_variable { code[..at].rfind("let command =").expect("the variable is made") } else { at };
+            code[from..].split('"').nth(1).expect("a command is a string")
+        };
+        let commands = Vec::from_iter(calls.into_iter().flatten().map(command));
+        assert!(commands.len() > 10 && commands.contains(&"store remove {id} --lost"), "{commands:?}");
+        let value = |word| match word {
+            "{loss}" => "newest",
+            _ if str::starts_with(word, '{') => "1",
+            _ => word,
+        };
+        let written = commands.iter().map(|command| command.split(' ').map(value).map(str::to_owned).collect());
+        for args in written.chain(removals_of_holds()) {
+            let args: Vec<String> = args;
+            assert!(!args.iter().any(|arg| arg.chars().all(char::is_uppercase)), "a placeholder in {args:?}");
+            let words = ["raftyard", "ctl"].into_iter().chain(args.iter().map(String::as_str));
+            if let Err(error) = Cli::try_parse_from(words) {
+                panic!("{args:?}: {error}");
+            }
+        }
+    }
+
+    /// The arguments of the remedies that have a user's text in them.
+    fn removals_of_holds() -> Vec<Vec<String>> {
+        let hold = |name: &str| HoldRow { name: name.to_owned(), timestamp: 1, age_seconds: 9000, left_seconds: 0 };
+        let mut poll = overview::Poll { holds: ["a b", "--json"].map(hold).to_vec(), ..Default::default() };
+        let now = overview::answers::StoreNow { collection: Some(Default::default()), ..Default::default() };
+        poll.probes.answers.insert(1.into(), now);
+        let remedies = overview::Overview::new(&poll, 0).problems.into_iter().flat_map(|problem| problem.remedies);
+        let args = |remedy| if let types::Remedy::RunIrreversible { args, .. } = remedy { Some(args) } else { None };
+        let removals = Vec::from_iter(remedies.filter_map(args));
+        assert_eq!(removals.len(), 2, "{removals:?}");
+        removals
     }
 
     #[test]

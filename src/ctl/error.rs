@@ -12,6 +12,7 @@ use overview::problem::Kind;
 use types::limits::MAX_VALUE_BYTES;
 use types::{ClusterKind, ErrorCode, Remedy, RequestError, StoreId};
 
+use super::args::CtlCommand;
 use super::keys::KeyError;
 use super::rule_file::RuleFileError;
 use crate::commands::failure::{Failure, STATUS_FAILED, STATUS_USAGE};
@@ -228,9 +229,14 @@ impl CtlError {
         })
     }
 
-    /// The steps against this error. Most errors have none: they are the caller's own, or `ctl health` has the steps.
-    pub fn remedies(&self) -> Vec<Remedy> {
+    /// The steps against this error of a command. Most errors have none: they are the caller's own, or `ctl health` has
+    /// the steps.
+    pub fn remedies(&self, command: &CtlCommand) -> Vec<Remedy> {
         match self {
+            Self::Recover(RecoverError::NotAccepted(plan)) => match (command, plan.loss()) {
+                (CtlCommand::Recover(args), Some(loss)) => vec![args.accepting(loss)],
+                _ => Vec::new(),
+            },
             // This refusal names its stores only in words.
             Self::Client(ClientError::DiskFull { .. }) => {
                 vec![Remedy::DeleteKeys { prefix: String::new() }, Remedy::inspect(Kind::DiskFull.page())]

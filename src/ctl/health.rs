@@ -2,7 +2,8 @@
 
 use client::admin::{AdminClient, Watch};
 use overview::{Overview, Problem, RegionCondition};
-use serde_json::json;
+use serde_json::{Value, json};
+use types::remedy::Advice;
 
 use super::error::CtlError;
 use super::output::Output;
@@ -11,19 +12,28 @@ use crate::hints::hint;
 /// Shows the problems, and fails when there are some: scripts look at the status alone.
 pub async fn run(cluster: &AdminClient, output: Output) -> Result<(), CtlError> {
     let overview = Watch::new(cluster, Vec::new).overview().await;
-    let Overview { kind, safe_points, holds, standby, problems, notices, region_count, unhealthy_regions, .. } =
-        &*overview;
-    let answer = json!({
-        "problems": problems, "notices": notices, "region_count": region_count, "unwell_regions": unhealthy_regions,
-        "kind": kind, "safe_points": safe_points, "holds": holds, "standby": standby,
-    });
-    output.show(&answer, || told(&overview))?;
-    if problems.is_empty() { Ok(()) } else { Err(CtlError::Problems) }
+    output.show(&to_json(&overview), || told(&overview))?;
+    if overview.problems.is_empty() { Ok(()) } else { Err(CtlError::Problems) }
 }
 
-/// A line for each problem, then a line for each count of unhealthy regions, then the notices.
+fn to_json(overview: &Overview) -> Value {
+    let Overview { kind, safe_points, holds, standby, problems, notices, region_count, unhealthy_regions, .. } =
+        overview;
+    json!({
+        "problems": problems, "notices": notices, "region_count": region_count, "unwell_regions": unhealthy_regions,
+        "kind": kind, "safe_points": safe_points, "holds": holds, "standby": standby,
+    })
+}
+
+/// A line for the finding, and an indented one for each sentence of the advice.
+fn lines(problem: &Problem) -> impl Iterator<Item = String> {
+    let finding = format!("{} {}", if problem.is_critical { "!!" } else { " !" }, problem.finding);
+    std::iter::once(finding)
+        .chain(Advice(&problem.remedies).sentences().map(|(sentence, _)| format!("   - {sentence}")))
+}
+
+/// The problems with their remedies, then a line for each count of unhealthy regions, then the notices.
 pub fn told(overview: &Overview) -> String {
-    let line = |problem: &Problem| format!("{} {}", if problem.is_critical { "!!" } else { " !" }, problem.text);
     let count = |condition: RegionCondition| {
         let count = overview.unhealthy_regions.of(condition);
         let all = overview.region_count;
@@ -32,10 +42,44 @@ pub fn told(overview: &Overview) -> String {
             .then(|| format!("   {name}: {count} of {all} regions; `raftyard ctl region --only {name}` lists them"))
     };
     let mut lines: Vec<String> =
-        overview.problems.iter().map(line).chain(RegionCondition::ALL.into_iter().filter_map(count)).collect();
+        overview.problems.iter().flat_map(lines).chain(RegionCondition::ALL.into_iter().filter_map(count)).collect();
     if lines.is_empty() {
         lines.push("the cluster is healthy".to_owned());
     }
     lines.extend(overview.notices.iter().map(|notice| format!("note: {notice}")));
     Vec::from_iter(lines.iter().map(|line| hint(line))).join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use overview::Poll;
+
+    use super::*;
+
+    fn unreachable() -> Overview {
+        Overview::new(&Poll { pd_error: Some("refused".to_owned()), ..Poll::default() }, 0)
+    }
+
+    /// Other programs read these fields. Only `remedies` is not in release 0.5.0.
+    #[test]
+    fn the_json_has_the_released_fields() {
+        let text = "The cluster cannot be examined: refused. Check the addresses and the certificates, and that the \
+                    coordinator runs. See docs/alerts.md#a-process-does-not-answer.";
+        let problem = json!({
+            "kind": "pd-silent", "grave": true, "text": text, "store_ids": [], "region_ids": [],
+            "remedies": [{ "do": "inspect", "page": "docs/alerts.md#a-process-does-not-answer" }],
+        });
+        let expected = json!({
+            "problems": [problem], "notices": [], "region_count": 0, "kind": "open", "safe_points": null, "holds": [],
+            "unwell_regions": { "no-quorum": 0, "frozen": 0, "stalled": 0, "lacks-replica": 0, "not-isolated": 0 },
+            "standby": null,
+        });
+        assert_eq!(to_json(&unreachable()), expected);
+    }
+
+    #[test]
+    fn the_advice_stands_below_its_problem() {
+        let told = told(&unreachable());
+        assert!(told.starts_with("!! The cluster") && told.contains("runs.\n   - See docs/alerts.md#"), "{told}");
+    }
 }

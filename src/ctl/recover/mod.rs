@@ -16,7 +16,8 @@ use serde_json::{Value, json};
 use server::cluster::GrpcWire;
 use tokio::runtime::Handle;
 use types::range::HexKey;
-use types::{KeyRange, KeySet, StoreId};
+use types::remedy::Condition;
+use types::{KeyRange, KeySet, Remedy, StoreId};
 
 use self::directory::Outside;
 use super::keys::Notation;
@@ -39,6 +40,18 @@ pub struct RecoverArgs {
     /// or all data of some keys.
     #[arg(long, value_name = "LOSS", value_parser = PossibleValuesParser::new(["newest", "old", "all"]).map(|name| loss(&name)))]
     accept: Option<Loss>,
+}
+
+impl RecoverArgs {
+    /// The same command, which accepts this loss.
+    pub(super) fn accepting(&self, loss: Loss) -> Remedy {
+        let word = |name: &StoreName| match name {
+            StoreName::Id(id) => id.to_string(),
+            StoreName::Address(address) => address.clone(),
+        };
+        let failed = Vec::from_iter(self.failed.iter().map(word)).join(",");
+        Remedy::run_irreversible(&format!("recover --failed {failed} --accept {loss}"), Condition::LostForGood)
+    }
 }
 
 fn loss(name: &str) -> Loss {

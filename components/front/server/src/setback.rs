@@ -91,3 +91,43 @@ impl Setback {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn remedies(error: impl Into<NodeError>, dir: &Path, survivors: Survivors) -> Value {
+        json!(Setback::of(&error.into()).map(|setback| setback.remedies(dir, survivors)))
+    }
+
+    #[test]
+    fn a_missing_folder_is_named_and_only_a_replicated_store_may_begin_anew() {
+        let dir = tempfile::tempdir().unwrap();
+        let missing = |survivors| remedies(StoreError::MissingFolder { cause: String::new() }, dir.path(), survivors);
+        let restore = json!({ "do": "restore-files", "path": dir.path().join("log") });
+        assert_eq!(missing(Survivors::Replicas), json!([restore, { "do": "replace-disk", "if": "lost-for-good" }]));
+        for survivors in [Survivors::Stores, Survivors::None] {
+            assert_eq!((&missing(survivors)[0], &missing(survivors)[1]["do"]), (&restore, &json!("inspect")));
+        }
+    }
+
+    #[test]
+    fn each_lasting_cause_has_its_step() {
+        let (engine, cause) = ("state", String::new);
+        let damage = || NodeError::from(EngineError::Corruption { engine, cause: cause() });
+        for (error, expected) in [
+            (SecurityError::File { path: "ca.pem".into(), problem: cause() }.into(), json!("restore-files")),
+            (EngineError::DiskFull { engine, operation: "open", cause: cause() }.into(), json!("free-space")),
+            (StoreError::Banned { store: 3.into() }.into(), json!("replace-disk")),
+            (NodeError::Copy { data_dir: cause(), proof: cause() }, json!("replace-disk")),
+            (damage(), json!("replace-disk")),
+            (NodeError::Damaged(Box::new(damage())), json!("start")),
+            (NodeError::OpenPorts, Value::Null),
+        ] {
+            assert_eq!(remedies(error, Path::new("data"), Survivors::Replicas)[0]["do"], expected);
+        }
+    }
+}

@@ -160,6 +160,20 @@ fn the_links_and_paths_of_the_documents_exist() {
 }
 
 #[test]
+fn the_pages_of_remedies_exist() {
+    let mut links = BTreeSet::new();
+    for file in repository().iter().filter(|file| file.ends_with(".rs") && file.contains("src/")) {
+        let code = read(file);
+        let strings = code.split("\"docs/").skip(1).filter_map(|rest| rest.split('"').next());
+        links.extend(
+            strings.filter(|link| link.contains(".md#") && !link.contains(' ')).map(|link| format!("]({link})")),
+        );
+    }
+    assert!(links.len() > 40, "{links:?}");
+    assert_eq!(dead_links("docs/alerts.md", &String::from_iter(links)), [""; 0]);
+}
+
+#[test]
 fn each_fault_of_a_document_is_found() {
     assert_eq!(defined("**D1 — Order.** Not D2.\n- **P10 — End.**\n**Note — x**").collect::<Vec<_>>(), ["D1", "P10"]);
     assert_eq!(cited("(D1, D99) X1 D100 3D2 %D4 `D3`", &["D"].into()), ["D1", "D3", "D99"].into());

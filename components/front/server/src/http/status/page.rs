@@ -21,10 +21,12 @@ use client::admin::{AdminClient, Watch};
 use observe::ServerMetrics;
 use observe::metrics::etcd::EtcdMetrics;
 use overview::heat::Measure;
-use overview::{RegionCondition, Selection};
+use overview::{Problem, RegionCondition, Selection};
 use runtime::clock::{SystemWallClock, WallClock, entropy_seed};
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
+use types::Remedy;
+use types::remedy::Advice;
 
 use super::heat::{self, Heat};
 use super::history::History;
@@ -100,8 +102,18 @@ async fn overview(State(watch): State<Arc<Watch>>, wanted: Result<Query<Wanted>,
     let selected = selection.of(&overview);
     let regions: Vec<_> = selected.iter().skip(offset).take(limit.unwrap_or(REGIONS).min(MAX_REGIONS)).collect();
     let mut answer = json!(&*overview);
+    answer["problems"] = overview.problems.iter().map(with_sentences).collect();
     answer["regions"] = json!(regions);
     answer["regions_selected"] = selected.len().into();
     answer["age_ms"] = SystemWallClock.unix_ms().saturating_sub(overview.unix_ms).into();
     Ok(Json(answer))
+}
+
+/// A problem with the parts of its text, which the page shows one below the other.
+fn with_sentences(problem: &Problem) -> Value {
+    let sentence = |(text, remedies): (String, &[Remedy])| json!({ "text": text, "irreversible": remedies.iter().any(Remedy::is_irreversible) });
+    let mut shown = json!(problem);
+    shown["finding"] = problem.finding.as_str().into();
+    shown["advice"] = Advice(&problem.remedies).sentences().map(sentence).collect();
+    shown
 }
