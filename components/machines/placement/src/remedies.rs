@@ -3,6 +3,7 @@
 use types::{Instant, Remedy, StoreId};
 
 use crate::checker::obstacle::Obstacle;
+use crate::config::PlacementConfig;
 use crate::machine::Placement;
 use crate::plan::candidates::Unfit;
 
@@ -19,6 +20,10 @@ impl Placement {
     pub fn remedies(&self, now: Instant, store: StoreId, obstacle: Obstacle) -> Vec<Remedy> {
         let mut remedies = match obstacle {
             Obstacle::Halted => vec![Remedy::run("config set schedule.halt-scheduling false")],
+            Obstacle::Operators if self.config().replica_schedule_limit == 0 => {
+                let usual = PlacementConfig::default().replica_schedule_limit;
+                vec![Remedy::run(&format!("config set schedule.replica-schedule-limit {usual}"))]
+            }
             Obstacle::Quorum | Obstacle::NoSuccessor | Obstacle::NoStore(Unfit::Disconnected) => {
                 self.starts_of_others(now, store)
             }

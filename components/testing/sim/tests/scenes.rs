@@ -400,6 +400,8 @@ scenes! {
     a_removed_peer_survives: 0;
     // A scrub from before the damage counts for the permit (H5).
     a_damaged_leader_is_rebuilt: 0;
+    // A pause of the schedulers keeps the coordinator on a damaged store (H5).
+    a_rebuild_goes_on_during_a_pause: 0;
     // A server sets its data aside although another store can take its replicas (H5).
     a_damaged_store_has_a_spare: 0;
     // The question for the permit counts as a sign of life, so the old store is never removed (H5).

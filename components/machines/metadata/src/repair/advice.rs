@@ -32,7 +32,12 @@ impl Step {
         match self {
             Self::OnlyReports | Self::NeedsUpgrade | Self::NeedsOrder(_) => "needs-operator",
             Self::Drain | Self::Draining => "draining",
-            Self::Halted | Self::Behind(_) | Self::Unheard | Self::NoQuorum(_) | Self::Unconfirmed(_) => "waiting",
+            Self::Halted
+            | Self::NoCopies
+            | Self::Behind(_)
+            | Self::Unheard
+            | Self::NoQuorum(_)
+            | Self::Unconfirmed(_) => "waiting",
             Self::Scrubbing(_) => "scrubbing",
             Self::Permit | Self::Rebuild => "rebuilding",
         }
@@ -46,6 +51,7 @@ impl Step {
             Self::NeedsOrder(reason) => reason.clone(),
             Self::Drain | Self::Draining => "its replicas move to other stores, and then it is removed".to_owned(),
             Self::Halted => Obstacle::Halted.finding().to_owned(),
+            Self::NoCopies => "the new store would get no replica, because a limit is 0".to_owned(),
             Self::Behind(other) => format!("its rebuild waits until that of store {other} has ended"),
             Self::Unheard => "its rebuild waits for regions without a leader".to_owned(),
             Self::NoQuorum(region) => format!("region {region} has no quorum without it"),
@@ -90,6 +96,7 @@ impl Repairs {
             Step::NeedsOrder(_) => order(facts, store, case),
             Step::Drain | Step::Draining => placement.drain_remedies(at.now, store),
             Step::Halted => placement.remedies(at.now, store, Obstacle::Halted),
+            Step::NoCopies => placement.remedies(at.now, store, Obstacle::Operators),
             Step::Behind(other) => vec![Remedy::wait_for_copies(placement.cluster().peers(*other))],
             Step::Unheard => starts(),
             Step::NoQuorum(_) => {

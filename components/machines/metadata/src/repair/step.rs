@@ -27,6 +27,8 @@ pub(super) enum Step {
     Draining,
     /// Scheduling is halted, so the new store would get no replica.
     Halted,
+    /// `schedule.replica-schedule-limit` is 0, so the new store would get no replica.
+    NoCopies,
     /// The rebuild waits for the named store, which has the permit.
     Behind(StoreId),
     /// Some regions have not reported yet, so their members are unknown.
@@ -56,6 +58,10 @@ impl Repairs {
         }
         if placement.config().halt_scheduling {
             return Step::Halted;
+        }
+        // A store with shut engines has no vote that the rebuild could take away.
+        if placement.config().replica_schedule_limit == 0 && !server.is_shut {
+            return Step::NoCopies;
         }
         let holder = meta.permit().filter(|holder| holder.store != store && holder.successor != Some(store));
         if let Some(holder) = holder.filter(|_| !planted!("two-permits")) {

@@ -162,6 +162,7 @@ fn both_halves_of_a_joint_configuration_need_their_quorum() {
     use PeerRole::{DemotingVoter, IncomingVoter, Voter};
     let mut cluster = Cluster::new();
     cluster.configure("schedule.replica-schedule-limit", "0").unwrap();
+    cluster.server().is_shut = true;
     cluster.register(4, 4).unwrap();
     cluster.sound.push(4);
     cluster.run(1);
@@ -360,4 +361,18 @@ fn a_store_that_is_mended_gives_the_permit_back() {
     assert!(cluster.run(3));
     cluster.report(stats(3, 3, None, &[]));
     assert!(cluster.bench.view().repair(3.into()).is_none() && cluster.register(4, 3).is_err());
+}
+
+#[test]
+fn a_store_that_votes_is_not_set_aside_while_no_replica_may_be_copied() {
+    for (name, off, on) in
+        [("schedule.replica-schedule-limit", "0", "64"), ("schedule.halt-scheduling", "true", "false")]
+    {
+        let mut cluster = Cluster::new();
+        cluster.configure(name, off).unwrap();
+        assert!(!cluster.run(5), "{name}");
+        cluster.shows(3, "waiting", &format!("config set {name} {on}"));
+        cluster.configure(name, on).unwrap();
+        assert!(cluster.run(3), "{name}");
+    }
 }

@@ -9,15 +9,15 @@ use crate::plan::candidates::Context;
 use crate::policy::LeaderBar;
 use crate::table::RegionReport;
 
-/// Most evictions at a time. They do not count against `leader-schedule-limit` (B6).
+/// Most evictions at a time. Neither they nor the moves from a damaged store obey `leader-schedule-limit` (B6).
 const MAX_EVICTIONS: u64 = 64;
 
-/// The scheduler that takes a store's leaders for this reason.
+/// The scheduler that takes a store's leaders for this reason. `None` for the moves that no pause may stop.
 pub(crate) fn evictor(bar: LeaderBar) -> Option<Scheduler> {
     match bar {
-        LeaderBar::Rule => None,
+        LeaderBar::Rule | LeaderBar::Damaged => None,
         LeaderBar::Recovering | LeaderBar::Slow => Some(Scheduler::Slow),
-        LeaderBar::Damaged | LeaderBar::Evicted => Some(Scheduler::Evict),
+        LeaderBar::Evicted => Some(Scheduler::Evict),
     }
 }
 
@@ -42,6 +42,7 @@ pub(crate) fn check(context: Context<'_>, region: &RegionReport) -> Verdict {
     let has_capacity = match evictor {
         _ if region.is_system() => true,
         Some(_) => running.of(Scheduler::Slow) + running.of(Scheduler::Evict) < MAX_EVICTIONS,
+        None if bar == LeaderBar::Damaged => running.transfers < MAX_EVICTIONS,
         None => context.controller.has_capacity(context.config, true),
     };
     if !has_capacity {
@@ -54,6 +55,7 @@ pub(crate) fn check(context: Context<'_>, region: &RegionReport) -> Verdict {
             let origin = Origin::Scheduler(scheduler);
             Verdict::Act(Proposal { name, origin, priority: Priority::High, plan })
         }
+        (_, plan) if bar == LeaderBar::Damaged => context.act("evict-damaged-leader", Priority::High, plan),
         (_, plan) => context.act("move-leader-by-rule", Priority::Medium, plan),
     }
 }

@@ -8,7 +8,7 @@
 //! 5. Missing voters are added, and surplus peers are removed.
 //! 6. Replicas move to the stores that their rule wants, and away from nearly full stores.
 //! 7. Replicas in the same location move apart.
-//! 8. A leader moves away from a store that is evicted or slow, or that its rule does not want.
+//! 8. A leader moves away from a store that is damaged, evicted or slow, or that its rule does not want.
 //! 9. Small regions merge.
 //!
 //! The first seven are *repairs*. They wait for no rest, and go before the balancers. The system region has only the

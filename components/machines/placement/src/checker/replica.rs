@@ -77,11 +77,11 @@ fn loss(context: Context<'_>, region: &RegionReport, peer: Peer) -> Option<Loss>
     }
 }
 
-/// `None` if no peer can take the leadership. Then the peers move first.
+/// `None` if no peer can take the leadership, or if no leader may move alone. Then the peers move first.
 fn move_leader(context: Context<'_>, region: &RegionReport) -> Option<Verdict> {
     let others = region.voters().filter(|peer| peer.id != region.leader.id);
     let to = context.leader_candidates(region, others);
-    if to.is_empty() {
+    if to.is_empty() || context.config.leader_schedule_limit == 0 {
         return None;
     }
     if !context.controller.has_capacity(context.config, true) {

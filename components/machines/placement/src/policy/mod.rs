@@ -32,10 +32,10 @@ pub(crate) enum LeaderBar {
     Recovering,
     /// The store is slow.
     Slow,
-    /// The store is damaged (H2).
-    Damaged,
     /// People have evicted its leaders.
     Evicted,
+    /// The store is damaged (H2). This outweighs an eviction, because a rebuild needs leaders on whole stores (H5).
+    Damaged,
 }
 
 /// See the module's documentation.
@@ -61,11 +61,11 @@ impl Policy {
 
     /// Why a store should lead no region at all.
     pub(crate) fn store_bar(&self, now: Instant, store: StoreId) -> Option<LeaderBar> {
-        if self.evicted.contains(&store) {
-            return Some(LeaderBar::Evicted);
-        }
         if self.damaged.contains(&store) {
             return Some(LeaderBar::Damaged);
+        }
+        if self.evicted.contains(&store) {
+            return Some(LeaderBar::Evicted);
         }
         match self.slow.slowness(now, store) {
             Slowness::Normal | Slowness::Overloaded => None,

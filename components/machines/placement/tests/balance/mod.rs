@@ -3,6 +3,7 @@
 mod absence;
 mod balancers;
 mod burial;
+mod damage;
 mod hot;
 mod rules;
 mod space;

@@ -287,6 +287,7 @@ pub const SCENES: &[Scene] = &[
     scene!(discovery::one_voter_gets_the_decision by MoveIn),
     scene!(discovery::a_removed_voter_gets_the_decision by MoveIn),
     scene!(rebuilds::a_damaged_leader_is_rebuilt by Init),
+    scene!(rebuilds::a_rebuild_goes_on_during_a_pause by Init),
     scene!(rebuilds::a_damaged_store_has_a_spare by Init),
     scene!(rebuilds::a_shut_store_is_rebuilt by Init),
     scene!(rebuilds::a_rebuild_is_killed_at_each_step by Init),

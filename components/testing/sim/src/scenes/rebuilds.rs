@@ -6,9 +6,11 @@ use engine::memory::TableFault;
 use engine::{Damage, DamageKind, Disk};
 use metadata::{Change, Reply};
 use mvcc::key;
+use placement::Scheduler;
 use types::{KeyRange, PeerRole, StoreId};
 
 use super::stage::{MOMENT, Played, StagedCluster, require};
+use crate::faults::directives::Directive;
 use crate::simulation::Simulation;
 use crate::world::{World, rebuilds};
 
@@ -102,6 +104,19 @@ pub(super) fn a_damaged_leader_is_rebuilt(stage: &mut StagedCluster<'_>) -> Play
     stage.spoil(0)?;
     stage.end_whole()?;
     stage.await_world("the new store has its notice", |world| state(world, SUCCESSOR) == Some("rebuilt"))
+}
+
+/// The store that leads the coordinator is damaged while all schedulers are paused.
+pub(super) fn a_rebuild_goes_on_during_a_pause(stage: &mut StagedCluster<'_>) -> Played {
+    stage.open_rebuilding()?;
+    for scheduler in Scheduler::ALL {
+        stage.simulation.directives.order(Directive::Pause(scheduler, None));
+    }
+    stage
+        .until("all schedulers are paused", |simulation| simulation.directives.paused.len() == Scheduler::ALL.len())?;
+    stage.spoil(DAMAGED)?;
+    stage.host_at(DAMAGED)?;
+    stage.end_whole()
 }
 
 /// A fourth store is there, so no server sets data aside.

@@ -1,0 +1,48 @@
+//! The moves that the repair of a damaged store needs (H5), under the settings that hold other moves back.
+
+use std::collections::BTreeSet;
+
+use placement::{PlacementConfig, Scheduler};
+
+use super::{MINUTE, World};
+
+/// All schedulers are paused, and `schedule.leader-schedule-limit` is 0.
+fn paused(stores: u64) -> World {
+    let mut world = World::new(PlacementConfig { leader_schedule_limit: 0, ..PlacementConfig::default() }, stores, 6);
+    world.pause(&Scheduler::ALL);
+    world.run(10);
+    world
+}
+
+fn damage(world: &mut World, stores: &[u64]) {
+    for store in stores {
+        world.bench.placement.set_damaged(world.bench.now, (*store).into(), true);
+    }
+}
+
+#[test]
+fn a_damaged_store_gives_up_its_leaders_under_any_pause() {
+    let mut world = paused(3);
+    damage(&mut world, &[1]);
+    world.run(20);
+    assert_eq!(world.leaders(), [0, 3, 3]);
+}
+
+#[test]
+fn the_only_whole_store_leads_although_it_is_evicted_and_slow() {
+    let mut world = World::new(PlacementConfig::default(), 3, 6);
+    world.store_mut(3).is_slow = true;
+    world.bench.placement.set_evicted(BTreeSet::from([1.into(), 3.into()]));
+    world.run(20);
+    damage(&mut world, &[1, 2]);
+    world.run(20);
+    assert_eq!((world.leaders(), world.operators_in(MINUTE)), (vec![0, 0, 6], 0));
+}
+
+#[test]
+fn a_drain_ends_although_no_leader_may_move_alone() {
+    let mut world = paused(4);
+    world.bench.leave(1, &[]);
+    world.run(MINUTE);
+    assert_eq!(world.replicas(), [0, 6, 6, 6]);
+}
