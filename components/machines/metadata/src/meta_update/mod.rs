@@ -215,10 +215,12 @@ impl MetaUpdate<'_> {
         self.check_level(&description)?;
         let kind = self.kind_with(id, wanted)?;
         let replaced = if is_server { self.holder_of_address(now, &description)? } else { None };
+        // A store that starts without labels keeps its old ones, so that a forgotten option moves no replicas. A new
+        // store takes those of its server's previous store. A label with an empty value is dropped, which is the way to
+        // remove the last label.
+        let earlier = known.as_ref().or_else(|| self.last_store_at(&description.address).filter(|_| is_server));
+        let mut labels = earlier.map(|earlier| earlier.description.labels.clone()).unwrap_or_default();
         let mut record = StoreRecord { instance, ..known.map(|known| (*known).clone()).unwrap_or_default() };
-        let mut labels = std::mem::take(&mut record.description.labels);
-        // A store that starts without labels keeps its old ones, so that a forgotten option moves no replicas. A label
-        // with an empty value is dropped, which is the way to remove the last label.
         if !description.labels.is_empty() {
             labels = description.labels.clone();
             labels.retain(|_, value| !value.is_empty());
@@ -231,6 +233,12 @@ impl MetaUpdate<'_> {
         }
         self.set_store(record);
         Ok(self.set_kind(kind))
+    }
+
+    /// Returns the store that has started last at an address, among those that are not removed.
+    fn last_store_at(&self, address: &str) -> Option<&Arc<StoreRecord>> {
+        let stores = self.meta.live_stores().filter(|record| record.description.address == address);
+        stores.max_by_key(|record| record.description.start_timestamp)
     }
 
     fn check_version(&self, store: StoreId, version: &Version) -> Result<(), CoordinatorError> {

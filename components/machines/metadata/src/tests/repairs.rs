@@ -64,6 +64,12 @@ impl Cluster {
         self.bench.put_store(StoreDescription { id: store.into(), level: level::NEWEST, ..description(address) })
     }
 
+    /// A store starts at its usual address, with one label.
+    fn label(&mut self, store: u64, key: &str, value: &str) {
+        let labels = [(key.to_owned(), value.to_owned())].into();
+        self.bench.put_store(StoreDescription { labels, level: level::NEWEST, ..description(store) }).unwrap();
+    }
+
     fn set_members(&mut self, members: &[(u64, PeerRole)]) {
         let peer =
             |(store, role): &(u64, PeerRole)| Peer { id: (store + 900).into(), store_id: (*store).into(), role: *role };
@@ -375,4 +381,17 @@ fn a_store_that_votes_is_not_set_aside_while_no_replica_may_be_copied() {
         cluster.configure(name, on).unwrap();
         assert!(cluster.run(3), "{name}");
     }
+}
+
+#[test]
+fn a_rebuilt_store_inherits_the_labels_unless_its_start_has_some() {
+    let zone =
+        |cluster: &Cluster| cluster.bench.view().store(4.into()).unwrap().record.description.labels["zone"].clone();
+    let mut cluster = Cluster::new();
+    cluster.label(3, "zone", "c");
+    cluster.succeed();
+    assert_eq!(zone(&cluster), "c");
+    cluster.label(4, "zone", "d");
+    cluster.register(4, 3).unwrap();
+    assert_eq!(zone(&cluster), "d");
 }

@@ -188,6 +188,20 @@ fn a_new_disk_waits_for_the_holder_of_its_address_and_does_not_bury_it() {
 }
 
 #[test]
+fn a_new_disk_without_labels_takes_those_of_the_last_store_at_its_address() {
+    let mut bench = hosted(&founded(&config()).0, Admission::Servers);
+    bench.pass(DISCONNECTED_AFTER + Duration::from_secs(1));
+    // Each row has the store, its address, its zone at the start, and the zone that it then has.
+    for (store, at, given, kept) in [(1, 1, "a", "a"), (2, 1, "b", "b"), (3, 1, "", "b"), (4, 4, "", "")] {
+        let labels =
+            |zone: &str| (!zone.is_empty()).then(|| ("zone".to_owned(), zone.to_owned())).into_iter().collect();
+        let (address, start_timestamp) = (description(at).address, store.try_into().unwrap());
+        bench.put_store(StoreDescription { address, labels: labels(given), start_timestamp, ..joiner(store) }).unwrap();
+        assert_eq!(bench.view().store(store.into()).unwrap().record.description.labels, labels(kept), "{store}");
+    }
+}
+
+#[test]
 fn members_choose_their_ids_and_keep_their_instances() {
     let member = |store, is_removed| Member { store: StoreId(store), instance: Some(instance(store)), is_removed };
     let members = [member(1, true), member(2, false), member(3, false), member(4, false), member(5, false)];
