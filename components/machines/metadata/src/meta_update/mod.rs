@@ -338,6 +338,13 @@ impl MetaUpdate<'_> {
 
     fn restore_store(&mut self, store: StoreId) -> Result<(), CoordinatorError> {
         let record = (**self.meta.live_store(store)?).clone();
+        if let Some(successor) = self.meta.rebuilds.get(&store).and_then(|rebuild| rebuild.successor) {
+            let reason = format!(
+                "store {store} cannot stay: it was damaged, so its server has set it aside, and now runs store \
+                 {successor}. Wait until that store has the replicas"
+            );
+            return Err(CoordinatorError::Invalid { reason });
+        }
         self.set_store(StoreRecord { state: StoreState::Up, ..record });
         Ok(())
     }

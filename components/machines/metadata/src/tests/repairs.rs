@@ -395,3 +395,12 @@ fn a_rebuilt_store_inherits_the_labels_unless_its_start_has_some() {
     cluster.register(4, 3).unwrap();
     assert_eq!(zone(&cluster), "d");
 }
+
+#[test]
+fn a_store_that_is_set_aside_cannot_be_kept() {
+    let mut cluster = Cluster::new();
+    cluster.succeed();
+    let refusal = cluster.bench.ask(|reply| Change::RestoreStore { store: 3.into(), reply }).unwrap_err();
+    assert!(refusal.to_string().contains("now runs store 4"), "{refusal}");
+    assert_eq!(cluster.state(3), StoreState::Offline);
+}
