@@ -31,6 +31,7 @@
 //! 4. `plan`: which store is fit for a peer, and which steps lead from one membership to another.
 //! 5. `checker`, [`admin`] and `scheduler`: the three sources of operators. `evidence` says when they may begin.
 //! 6. [`machine`], then [`drain`], `repairs`, `remedies` and `scheduling`, which tell people how the work goes.
+//!    `spares` tells whether a damaged store can be drained.
 
 pub mod admin;
 mod checker;
@@ -45,6 +46,7 @@ mod remedies;
 mod repairs;
 mod scheduler;
 mod scheduling;
+mod spares;
 pub mod table;
 mod unplaced;
 

@@ -10,4 +10,5 @@ mod merges;
 mod model;
 mod operators;
 mod repairs;
+mod spares;
 mod system;

@@ -1,9 +1,9 @@
 //! Chooses the next step in the repair of one damaged store (H5).
 //!
-//! If other stores can take its replicas, the store is *drained*. Otherwise it is *rebuilt*: its server sets the data
-//! aside, and joins as a new store. A rebuild needs the cluster's single *permit*, and *proofs* from the other stores
-//! that each region has a quorum without the damaged store. In doubtful cases it also needs an *order* from a person
-//! (`raftyard ctl store rebuild`).
+//! If other stores can take its replicas without the loss of a zone or a label, the store is *drained*. Otherwise it is
+//! *rebuilt*: its server sets the data aside, and joins as a new store. A rebuild needs the cluster's single *permit*,
+//! and *proofs* from the other stores that each region has a quorum without the damaged store. In doubtful cases it
+//! also needs an *order* from a person (`raftyard ctl store rebuild`).
 
 use placement::Obstacle;
 use proto::coordinator::{Damage, Server};
@@ -99,7 +99,7 @@ impl Repairs {
             if !drain.is_stalled() || !drain.main_obstacle().is_some_and(finds_no_store) {
                 return Some(Step::Draining);
             }
-        } else if !meta.is_permitted(store) && self.has_spare(facts, store) {
+        } else if !meta.is_permitted(store) && can_drain(facts, store) {
             return Some(Step::Drain);
         }
         // `cases` has only the other damaged stores here: the caller has taken this store's case out.
@@ -113,19 +113,6 @@ impl Repairs {
             return needs_order("its disk has no room for the old and the new data: free some space first");
         }
         None
-    }
-
-    /// Returns whether enough other stores are up and undamaged to take all replicas of `store`.
-    fn has_spare(&self, facts: Facts<'_>, store: StoreId) -> bool {
-        // A new leader of the coordinator assumes at first that each store is connected. So wait until each of the
-        // other stores has reported, or counts as disconnected.
-        let mut stores = facts.placement.cluster().stores();
-        let knows_all =
-            stores.all(|other| other.id == store || other.load.is_some() || !other.is_connected(facts.at.now));
-        let sound = facts.meta.others_up(store).filter(|other| !self.is_damaged(*other)).count();
-        knows_all
-            && sound >= facts.placement.config().max_replicas
-            && facts.meta.check_others_suffice(facts.placement, facts.at.now, store).is_ok()
     }
 
     /// Checks that a person may order the rebuild of a store now. Returns the store's damage, or the text of the
@@ -143,6 +130,12 @@ impl Repairs {
         self.check_connected(facts, store).map_err(refuse)?;
         Ok(case.damage.clone())
     }
+}
+
+/// Returns whether other stores can take all replicas of `store`, so that no region loses isolation or breaks its rule.
+fn can_drain(facts: Facts<'_>, store: StoreId) -> bool {
+    let Facts { at, meta, placement, .. } = facts;
+    meta.check_others_suffice(placement, at.now, store).is_ok() && placement.has_spares(at.now, store)
 }
 
 impl Step {

@@ -60,6 +60,15 @@ impl Cluster {
         Self::at_level(level::REBUILD)
     }
 
+    /// The stores from 1 on stand in these zones.
+    fn in_zones(zones: &[&str]) -> Self {
+        let mut cluster = Self::new();
+        cluster.configure("replication.location-labels", "zone").unwrap();
+        (1..).zip(zones).for_each(|(store, zone)| cluster.label(store, "zone", zone));
+        cluster.sound.extend(4..=zones.len() as u64);
+        cluster
+    }
+
     fn register(&mut self, store: u64, address: u64) -> Result<(), CoordinatorError> {
         self.bench.put_store(StoreDescription { id: store.into(), level: level::NEWEST, ..description(address) })
     }
@@ -250,15 +259,51 @@ fn a_store_that_only_reports_is_told_one_step_that_is_accepted() {
 
 #[test]
 fn a_spare_store_takes_the_replicas_unless_it_is_unfit() {
-    for (capacity, state) in [(10 * GIB, "draining"), (100_000 * GIB, "scrubbing")] {
+    let cases = [(10 * GIB, StoreState::Offline, "draining"), (100_000 * GIB, StoreState::Up, "scrubbing")];
+    for (capacity, state, repair) in cases {
         let mut cluster = Cluster::new();
         cluster.scrubbed_ago_ms = None;
         cluster.register(4, 4).unwrap();
         cluster.report(StoreStats { capacity, region_count: 0, ..stats(4, 4, None, &[]) });
         assert!(!cluster.run(4));
-        assert_eq!(cluster.state(3), StoreState::Offline);
-        cluster.shows(3, state, "");
+        assert_eq!(cluster.state(3), state);
+        cluster.shows(3, repair, "");
     }
+}
+
+#[test]
+fn a_drain_whose_spare_store_has_filled_up_becomes_a_rebuild() {
+    let mut cluster = Cluster::new();
+    cluster.configure("schedule.replica-schedule-limit", "0").unwrap();
+    cluster.register(4, 4).unwrap();
+    let spare = StoreStats { region_count: 0, ..stats(4, 4, None, &[]) };
+    cluster.report(spare.clone());
+    cluster.run(2);
+    cluster.shows(3, "draining", "");
+    cluster.report(StoreStats { capacity: 100_000 * GIB, ..spare });
+    cluster.configure("schedule.replica-schedule-limit", "64").unwrap();
+    assert!(cluster.run(4));
+}
+
+#[test]
+fn the_only_store_of_a_zone_is_rebuilt_and_not_drained() {
+    for (spare_zone, is_rebuilt) in [("a", true), ("c", false), ("d", false)] {
+        let mut cluster = Cluster::in_zones(&["a", "b", "c", spare_zone]);
+        assert_eq!(cluster.run(4), is_rebuilt, "{spare_zone}");
+        assert_eq!(cluster.state(3), if is_rebuilt { StoreState::Up } else { StoreState::Offline }, "{spare_zone}");
+    }
+}
+
+#[test]
+fn a_zone_is_kept_also_while_its_rebuild_waits_for_an_order() {
+    let mut cluster = Cluster::in_zones(&["a", "b", "c", "a"]);
+    (cluster.damaged.available, cluster.damaged.used_size) = (5 * GIB, 5 * GIB);
+    assert!(!cluster.run(4));
+    cluster.shows(3, "needs-operator", "no room");
+    cluster.label(5, "zone", "c");
+    cluster.sound.push(5);
+    cluster.run(2);
+    cluster.shows(3, "draining", "");
 }
 
 #[test]
