@@ -412,6 +412,8 @@ scenes! {
     a_second_store_is_lost_at_each_step: 0;
     // Two stores get the permit at once (H5).
     two_stores_are_damaged: 0;
+    // No store is drained to a new server while the others are damaged too (H5).
+    three_stores_are_damaged: 0;
     // A store with a bad table counts as a whole copy (H5).
     the_scrub_for_a_permit_finds_damage: 0;
     // A connected store counts for a quorum, although its replica does not follow (H5).

@@ -30,9 +30,14 @@ impl RepairStatus {
 impl Step {
     fn state(&self) -> &'static str {
         match self {
-            Self::OnlyReports | Self::NeedsUpgrade | Self::NeedsOrder(_) => "needs-operator",
+            Self::OnlyReports
+            | Self::NeedsUpgrade
+            | Self::NeedsOrder(_)
+            | Self::NeedsRemoval(_)
+            | Self::NeedsServer(_) => "needs-operator",
             Self::Drain | Self::Draining => "draining",
-            Self::Halted
+            Self::After(_)
+            | Self::Halted
             | Self::NoCopies
             | Self::Behind(_)
             | Self::Unheard
@@ -49,6 +54,12 @@ impl Step {
             Self::OnlyReports => "it cannot rebuild itself, so another store must take its replicas".to_owned(),
             Self::NeedsUpgrade => "a rebuild needs the end of the upgrade".to_owned(),
             Self::NeedsOrder(reason) => reason.clone(),
+            Self::NeedsRemoval(reason) => (*reason).to_owned(),
+            Self::NeedsServer(region) => format!(
+                "it cannot be rebuilt, because region {region} has too few replicas on undamaged stores, so a new store \
+                 must take its replicas"
+            ),
+            Self::After(other) => format!("its repair waits until that of store {other} has ended"),
             Self::Drain | Self::Draining => "its replicas move to other stores, and then it is removed".to_owned(),
             Self::Halted => Obstacle::Halted.finding().to_owned(),
             Self::NoCopies => "the new store would get no replica, because a limit is 0".to_owned(),
@@ -91,9 +102,14 @@ impl Repairs {
             Step::OnlyReports if others_suffice() => vec![Remedy::run(&format!("store remove {store}"))],
             Step::OnlyReports => vec![placement.addition_like(store)],
             Step::NeedsUpgrade => vec![Remedy::run_irreversible("upgrade finish", Condition::NotWanted)],
-            // The order would be refused.
-            Step::NeedsOrder(_) if self.check_connected(facts, store).is_err() => starts(),
             Step::NeedsOrder(_) => order(facts, store, case),
+            Step::NeedsRemoval(_) => vec![Remedy::run(&format!("store remove {store}"))],
+            Step::NeedsServer(_) => vec![placement.addition_like(store)],
+            // The other repair may need a person, and then a wait would be wrong advice.
+            Step::After(other) => match self.cases.get(other).filter(|first| first.step.has_way()) {
+                Some(first) => self.remedies(facts, *other, first, &first.step),
+                None => placement.drain_remedies(at.now, *other),
+            },
             Step::Drain | Step::Draining => placement.drain_remedies(at.now, store),
             Step::Halted => placement.remedies(at.now, store, Obstacle::Halted),
             Step::NoCopies => placement.remedies(at.now, store, Obstacle::Operators),

@@ -154,7 +154,7 @@ impl Repairs {
             // A store that has begun its rebuild sends no further heartbeat. So a store that still reports long after
             // it was told to rebuild has not begun.
             case.heard.since(case.told) > DISCONNECTED_AFTER
-                && matches!(case.step, Step::NeedsOrder(_) | Step::NoQuorum(_))
+                && matches!(case.step, Step::NeedsOrder(_) | Step::NeedsServer(_) | Step::After(_) | Step::NoQuorum(_))
         };
         self.cases.get(&store).is_some_and(is_stuck) && self.cases.values().any(|case| case.step == Step::Behind(store))
     }

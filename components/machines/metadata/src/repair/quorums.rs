@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use placement::{Members, RegionReport};
 use proto::coordinator::{Proof, Quorum};
-use types::{Instant, RegionId, StoreId, Term, planted};
+use types::{Instant, Peer, RegionId, StoreId, Term, planted};
 
 use super::step::Step;
 use super::{Facts, Repairs};
@@ -63,22 +63,34 @@ fn regions_of(facts: Facts<'_>, store: StoreId) -> impl Iterator<Item = &RegionR
 }
 
 impl Repairs {
-    /// Checks that each region of `store` has a quorum on other stores that are connected. This check needs no proofs.
-    pub(super) fn check_connected(&self, facts: Facts<'_>, store: StoreId) -> Result<(), Step> {
+    /// Checks that the members of the regions allow the rebuild of `store`, first all members, and then the connected
+    /// ones. This check needs no proofs.
+    pub(super) fn check_members(&self, facts: Facts<'_>, store: StoreId) -> Result<(), Step> {
         let cluster = facts.placement.cluster();
         // A region that has not reported may have any members.
         if !cluster.table().is_complete() || facts.admission.is_some() && cluster.system().is_none() {
             return Err(Step::Unheard);
         }
-        let counts =
-            |other| other != store && cluster.store(other).is_some_and(|other| other.is_connected(facts.at.now));
-        let is_needy =
-            |region: &&RegionReport| !Members::of(&region.descriptor).has_quorum(|peer| counts(peer.store_id));
-        regions_of(facts, store).find(is_needy).map_or(Ok(()), |region| Err(Step::NoQuorum(region.id())))
+        if let Some(region) = self.needy_region(facts, store, |_| true) {
+            return Err(Step::NeedsServer(region));
+        }
+        let is_connected = |other| cluster.store(other).is_some_and(|other| other.is_connected(facts.at.now));
+        self.needy_region(facts, store, is_connected).map_or(Ok(()), |region| Err(Step::NoQuorum(region)))
+    }
+
+    /// Returns a region of `store` whose other voters have no quorum, or no undamaged store that could lead. Only the
+    /// voters on stores that pass `counts` are considered.
+    fn needy_region(&self, facts: Facts<'_>, store: StoreId, counts: impl Fn(StoreId) -> bool) -> Option<RegionId> {
+        let stays = |peer: &Peer| peer.store_id != store && counts(peer.store_id);
+        let can_do_without = |region: &RegionReport| {
+            Members::of(&region.descriptor).has_quorum(stays)
+                && region.voters().any(|peer| stays(&peer) && !self.is_damaged(peer.store_id))
+        };
+        regions_of(facts, store).find(|region| !can_do_without(region)).map(RegionReport::id)
     }
 
     /// Checks that recent proofs show, for each region of `store`, a quorum of whole replicas on other stores. A joint
-    /// configuration needs such a quorum in both halves.
+    /// configuration needs such a quorum in both halves. The caller has passed `check_members`.
     ///
     /// If a person has ordered the rebuild, replicas on other damaged stores count for the quorum too. The leader must
     /// still be whole, because it sends the snapshots to the new store.
@@ -92,7 +104,6 @@ impl Repairs {
         if planted!("permit-without-quorum") {
             return Ok(());
         }
-        self.check_connected(facts, store)?;
         let now = facts.at.now;
         let evidence = |other: StoreId| self.evidence.get(&other).filter(|found| other != store && found.is_fresh(now));
         let is_scrubbed = |other| evidence(other).is_some_and(|found| found.is_scrubbed_since(damaged_since));

@@ -4,8 +4,11 @@
 //! *rebuilt*: its server sets the data aside, and joins as a new store. A rebuild needs the cluster's single *permit*,
 //! and *proofs* from the other stores that each region has a quorum without the damaged store. In doubtful cases it
 //! also needs an *order* from a person (`raftyard ctl store rebuild`).
+//!
+//! Sometimes neither is possible, for example if all three stores of a cluster are damaged. The step then names what a
+//! person must do first: add a server.
 
-use placement::Obstacle;
+use placement::{Drain, Obstacle};
 use proto::coordinator::{Damage, Server};
 use types::{RegionId, StoreId, level, planted};
 
@@ -21,6 +24,13 @@ pub(super) enum Step {
     NeedsUpgrade,
     /// Only a person may begin the rebuild. The text gives the reason.
     NeedsOrder(String),
+    /// No rebuild is possible, and only a person may begin the drain. The text gives the reason for the latter.
+    NeedsRemoval(&'static str),
+    /// Neither a drain nor a rebuild is possible until a server is added. Without the damaged store, the named region
+    /// has too few voters for a quorum, or only voters on other damaged stores.
+    NeedsServer(RegionId),
+    /// The repair of the named store comes first, and decides what this store needs.
+    After(StoreId),
     /// Other stores can take the damaged store's replicas, so the drain begins now.
     Drain,
     /// The replicas are moving to other stores.
@@ -52,8 +62,25 @@ impl Repairs {
         if meta.level.reached < level::REBUILD {
             return Step::NeedsUpgrade;
         }
-        let is_ordered = meta.rebuilds.get(&store).is_some_and(|rebuild| rebuild.is_ordered);
-        if !is_ordered && let Some(step) = self.without_order(facts, store, case, server) {
+        let members = self.check_members(facts, store);
+        // A third store may be damaged after an order was given. That order must not hold the drain back.
+        let is_ordered = meta.rebuilds.get(&store).is_some_and(|rebuild| rebuild.is_ordered)
+            && !matches!(members, Err(Step::NeedsServer(_)));
+        let objection = objection(facts, store, server);
+        if !is_ordered && is_draining(facts, store) {
+            return Step::Draining;
+        }
+        if !is_ordered && objection.is_none() && !meta.is_permitted(store) && can_drain(facts, store) {
+            return Step::Drain;
+        }
+        // This comes before the request for an order, because the order would be refused.
+        if let Err(obstacle) = members
+            && !planted!("permit-without-quorum")
+        {
+            return self.way_around(facts, store, server, obstacle);
+        }
+        let asks = objection.map(|reason| Step::NeedsOrder(reason.to_owned()));
+        if !is_ordered && let Some(step) = asks.or_else(|| self.doubt(facts, store, case)) {
             return step;
         }
         if placement.config().halt_scheduling {
@@ -76,34 +103,32 @@ impl Repairs {
         }
     }
 
-    /// Returns the step for a store whose rebuild no person has ordered: a drain, or the reason why an order is needed.
-    /// Returns `None` if the rebuild may go on automatically.
-    fn without_order(&self, facts: Facts<'_>, store: StoreId, case: &Case, server: &Server) -> Option<Step> {
-        let Facts { at, meta, placement, .. } = facts;
+    /// Returns what must happen first, if the members of a region do not allow the rebuild. Only one damaged store at a
+    /// time names a command, because that command changes what the others need.
+    fn way_around(&self, facts: Facts<'_>, store: StoreId, server: &Server, obstacle: Step) -> Step {
+        let copying = facts.meta.permit().filter(|holder| holder.successor.is_some_and(|successor| successor != store));
+        let goes_first = |(other, case): &(&StoreId, &Case)| {
+            **other != store && !case.is_silent(facts.at.now) && case.step.has_way()
+        };
+        let first = copying.map(|holder| holder.store).or(self.cases.iter().find(goes_first).map(|(other, _)| *other));
+        match (first, objection(facts, store, server)) {
+            (Some(other), _) => Step::After(other),
+            (None, Some(reason)) if can_drain(facts, store) => Step::NeedsRemoval(reason),
+            (None, _) => obstacle,
+        }
+    }
+
+    /// Returns the step for a rebuild that is possible, but too doubtful to begin without an order. Returns `None` if
+    /// the rebuild may go on automatically.
+    fn doubt(&self, facts: Facts<'_>, store: StoreId, case: &Case) -> Option<Step> {
+        let Facts { at, meta, .. } = facts;
         let needs_order = |reason: &str| Some(Step::NeedsOrder(reason.to_owned()));
-        let record = meta.stores.get(&store)?;
-        if !placement.config().enable_rebuild {
-            return needs_order("schedule.enable-rebuild is false");
-        }
-        if server.has_moved || server.address != record.description.address {
-            return needs_order("it runs at a new address, so it may be a copy");
-        }
-        if server.has_diverged {
-            return needs_order("it may hold the last copy of lost writes: copy its directory first");
-        }
-        if record.is_leaving() {
-            // Labels or a lack of space may keep the spare stores from taking the replicas. Such a drain never ends, so
-            // the store is rebuilt instead.
-            let drain = placement.drain(at.now, store);
-            let finds_no_store = |obstacle| matches!(obstacle, Obstacle::NoStore(_)) && obstacle.needs_people();
-            if !drain.is_stalled() || !drain.main_obstacle().is_some_and(finds_no_store) {
-                return Some(Step::Draining);
-            }
-        } else if !meta.is_permitted(store) && can_drain(facts, store) {
-            return Some(Step::Drain);
-        }
         // `cases` has only the other damaged stores here: the caller has taken this store's case out.
-        if let Some(other) = self.cases.keys().find(|other| !meta.is_permitted(**other)) {
+        let others = || self.cases.keys().copied().filter(|other| !meta.is_permitted(*other));
+        if let Some(other) = others().find(|other| matches!(self.cases[other].step, Step::Drain | Step::Draining)) {
+            return Some(Step::After(other));
+        }
+        if let Some(other) = others().next() {
             return needs_order(&format!("store {other} is damaged too"));
         }
         if meta.origin_of(store).is_some_and(|origin| origin.age(at.unix_ms) <= BRAKE) {
@@ -124,18 +149,41 @@ impl Repairs {
         let refuse = |step: Step| {
             format!("store {store} cannot be rebuilt now: {}", self.status_at(facts, store, case, &step).detail)
         };
-        if case.server.is_none() {
-            return Err(refuse(Step::OnlyReports));
-        }
-        self.check_connected(facts, store).map_err(refuse)?;
+        let server = case.server.as_ref().ok_or_else(|| refuse(Step::OnlyReports))?;
+        self.check_members(facts, store).map_err(|obstacle| refuse(self.way_around(facts, store, server, obstacle)))?;
         Ok(case.damage.clone())
     }
+}
+
+/// Returns why neither the drain nor the rebuild of a store may begin without a person.
+fn objection(facts: Facts<'_>, store: StoreId, server: &Server) -> Option<&'static str> {
+    let has_address = facts.meta.stores.get(&store).is_some_and(|record| record.description.address == server.address);
+    let reasons = [
+        (!facts.placement.config().enable_rebuild, "schedule.enable-rebuild is false"),
+        (server.has_moved || !has_address, "it runs at a new address, so it may be a copy"),
+        (server.has_diverged, "it may hold the last copy of lost writes: copy its directory first"),
+    ];
+    reasons.into_iter().find_map(|(is_so, reason)| is_so.then_some(reason))
+}
+
+/// Returns whether a store leaves, and its replicas find other stores. Labels or a lack of space may keep all stores
+/// from taking them. Such a drain never ends, so the store is rebuilt instead.
+fn is_draining(facts: Facts<'_>, store: StoreId) -> bool {
+    let finds_no_store = |obstacle| matches!(obstacle, Obstacle::NoStore(_)) && obstacle.needs_people();
+    let is_stuck = |drain: Drain| drain.is_stalled() && drain.main_obstacle().is_some_and(finds_no_store);
+    is_leaving(facts, store) && !is_stuck(facts.placement.drain(facts.at.now, store))
+}
+
+fn is_leaving(facts: Facts<'_>, store: StoreId) -> bool {
+    facts.meta.stores.get(&store).is_some_and(|record| record.is_leaving())
 }
 
 /// Returns whether other stores can take all replicas of `store`, so that no region loses isolation or breaks its rule.
 fn can_drain(facts: Facts<'_>, store: StoreId) -> bool {
     let Facts { at, meta, placement, .. } = facts;
-    meta.check_others_suffice(placement, at.now, store).is_ok() && placement.has_spares(at.now, store)
+    !is_leaving(facts, store)
+        && meta.check_others_suffice(placement, at.now, store).is_ok()
+        && placement.has_spares(at.now, store)
 }
 
 impl Step {
@@ -145,6 +193,13 @@ impl Step {
             Self::Permit => Some(RepairChange::Permit(damage.clone())),
             _ => None,
         }
+    }
+
+    /// Returns whether the members of the store's regions allow its repair, so that the repair is under way or needs
+    /// only a command.
+    pub(super) fn has_way(&self) -> bool {
+        let lacks_members = matches!(self, Self::NeedsServer(_) | Self::After(_) | Self::Unheard | Self::NoQuorum(_));
+        !lacks_members && !matches!(self, Self::OnlyReports | Self::NeedsUpgrade)
     }
 
     pub(super) fn needs_proofs(&self) -> bool {

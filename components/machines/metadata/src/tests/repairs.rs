@@ -23,6 +23,8 @@ struct Cluster {
     keeps_up: Vec<u64>,
     scrubbed_ago_ms: Option<u64>,
     damaged: StoreStats,
+    /// The other damaged stores. They report before store 3.
+    also_damaged: Vec<u64>,
 }
 
 fn stats(store_id: u64, address: u64, damage: Option<Damage>, set_aside: &[u64]) -> StoreStats {
@@ -43,8 +45,15 @@ impl Cluster {
         bench.ask(|reply| Change::AllocateIds { count: 5, reply }).unwrap();
         let region = RegionDescriptor::default();
         let damaged = stats(3, 3, damage(), &[]);
-        let mut cluster =
-            Self { bench, region, sound: vec![1, 2], keeps_up: vec![1, 2, 3], scrubbed_ago_ms: Some(0), damaged };
+        let mut cluster = Self {
+            bench,
+            region,
+            sound: vec![1, 2],
+            keeps_up: vec![1, 2, 3],
+            scrubbed_ago_ms: Some(0),
+            damaged,
+            also_damaged: Vec::new(),
+        };
         for store in 1..=3 {
             cluster.register(store, store).unwrap();
             cluster.bench.get_layout(store, store).unwrap();
@@ -115,8 +124,21 @@ impl Cluster {
                 stats.soundness.as_mut().unwrap().proof = Some(proof);
                 self.report(stats);
             }
+            for store in self.also_damaged.clone() {
+                self.report(stats(store, store, damage(), &[]));
+            }
             self.report(self.damaged.clone()).may_rebuild
         })
+    }
+
+    fn spoil(&mut self, store: u64) {
+        self.sound.retain(|sound| *sound != store);
+        self.also_damaged.push(store);
+    }
+
+    fn add_server(&mut self, store: u64) {
+        self.register(store, store).unwrap();
+        self.sound.push(store);
     }
 
     fn server(&mut self) -> &mut Server {
@@ -448,4 +470,74 @@ fn a_store_that_is_set_aside_cannot_be_kept() {
     let refusal = cluster.bench.ask(|reply| Change::RestoreStore { store: 3.into(), reply }).unwrap_err();
     assert!(refusal.to_string().contains("now runs store 4"), "{refusal}");
     assert_eq!(cluster.state(3), StoreState::Offline);
+}
+
+#[test]
+fn three_damaged_stores_need_a_server_and_then_one_of_them_is_drained() {
+    let mut cluster = Cluster::new();
+    cluster.spoil(1);
+    cluster.spoil(2);
+    cluster.run(3);
+    for store in 1..=3 {
+        cluster.shows(store, "needs-operator", "Add a store");
+        assert!(cluster.order(store).unwrap_err().contains("Add a store"));
+    }
+    cluster.add_server(4);
+    cluster.run(3);
+    cluster.shows(1, "draining", "");
+    for store in [2, 3] {
+        cluster.shows(store, "waiting", "that of store 1");
+        assert_eq!(cluster.state(store), StoreState::Up);
+    }
+}
+
+#[test]
+fn an_order_that_a_third_damage_has_overtaken_does_not_hold_the_drain() {
+    let mut cluster = Cluster::new();
+    cluster.scrubbed_ago_ms = None;
+    cluster.spoil(2);
+    cluster.run(2);
+    [2, 3].into_iter().for_each(|store| cluster.order(store).unwrap());
+    cluster.spoil(1);
+    cluster.run(2);
+    cluster.shows(2, "needs-operator", "Add a store");
+    cluster.add_server(4);
+    cluster.run(2);
+    cluster.shows(2, "draining", "");
+}
+
+#[test]
+fn a_drain_that_needs_a_person_is_named_for_one_store_at_a_time() {
+    let mut cluster = Cluster::new();
+    cluster.configure("schedule.enable-rebuild", "false").unwrap();
+    cluster.spoil(1);
+    cluster.spoil(2);
+    cluster.run(2);
+    cluster.add_server(4);
+    cluster.run(3);
+    cluster.shows(1, "needs-operator", "store remove 1");
+    cluster.shows(2, "waiting", "that of store 1");
+    cluster.bench.ask(|reply| Change::RemoveStore { store: 1.into(), reply }).unwrap();
+    cluster.run(1);
+    cluster.shows(1, "draining", "");
+}
+
+#[test]
+fn no_order_is_named_that_would_be_refused() {
+    // Of two replicas, none can be missed.
+    let mut cluster = Cluster::in_zones(&["a", "a", "c"]);
+    cluster.configure("replication.max-replicas", "2").unwrap();
+    cluster.set_members(&[1, 3].map(|store| (store, PeerRole::Voter)));
+    cluster.server().has_diverged = true;
+    cluster.run(2);
+    cluster.shows(3, "needs-operator", "Add a store with `--labels zone=c`");
+
+    // Store 3 does not vote, so store 2 must stay until store 3 is rebuilt.
+    let mut cluster = Cluster::new();
+    cluster.server().is_shut = true;
+    cluster.spoil(2);
+    cluster.run(25);
+    cluster.shows(3, "needs-operator", "store rebuild 3");
+    cluster.shows(2, "waiting", "store rebuild 3");
+    assert!(cluster.order(2).unwrap_err().contains("that of store 3"));
 }

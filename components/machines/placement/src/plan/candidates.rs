@@ -281,7 +281,9 @@ impl<'a> Context<'a> {
             let stays = store.is_some_and(|store| {
                 !store.is_leaving && !store.load.is_some_and(|load| load.is_stopping || load.is_busy)
             });
-            stays && self.is_healthy(region, *peer) && !self.policy.absences.is_away(peer.store_id)
+            // A damaged store's replica may refuse the leadership (H1), and the operator would then wait for ever.
+            let is_whole = !self.policy.damaged.contains(&peer.store_id);
+            stays && is_whole && self.is_healthy(region, *peer) && !self.policy.absences.is_away(peer.store_id)
         };
         let mut candidates: Vec<Peer> = peers.filter(may_lead).collect();
         let drawback = |&Peer { store_id, .. }: &Peer| {

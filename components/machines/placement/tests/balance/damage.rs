@@ -46,3 +46,17 @@ fn a_drain_ends_although_no_leader_may_move_alone() {
     world.run(MINUTE);
     assert_eq!(world.replicas(), [0, 6, 6, 6]);
 }
+
+#[test]
+fn a_drain_among_damaged_stores_gives_the_leaders_only_to_the_new_store() {
+    let mut world = World::new(PlacementConfig::default(), 3, 0);
+    world.add_region(1, &[1, 2, 3]);
+    damage(&mut world, &[1, 2, 3]);
+    world.bench.add_store(4, &[]);
+    world.bench.leave(1, &[]);
+    for _ in 0..MINUTE {
+        world.run(1);
+        assert!([1, 4].contains(&world.leader_of(1)), "store 1 may have the only whole replica");
+    }
+    assert_eq!(world.stores_of(1), [2, 3, 4]);
+}

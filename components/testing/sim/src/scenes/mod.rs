@@ -293,6 +293,7 @@ pub const SCENES: &[Scene] = &[
     scene!(rebuilds::a_rebuild_is_killed_at_each_step by Init),
     scene!(rebuilds::a_second_store_is_lost_at_each_step by Init),
     scene!(rebuilds::two_stores_are_damaged by Init),
+    scene!(rebuilds::three_stores_are_damaged by Init),
     scene!(rebuilds::the_scrub_for_a_permit_finds_damage by Init),
     scene!(rebuilds::a_replica_lags_beside_a_damaged_store by Init),
     scene!(recovery::a_survivor_misses_the_commits on five),

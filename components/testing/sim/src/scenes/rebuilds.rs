@@ -193,6 +193,31 @@ pub(super) fn two_stores_are_damaged(stage: &mut StagedCluster<'_>) -> Played {
     stage.end_whole()
 }
 
+/// All three stores are damaged. A new server takes the replicas of one, and a person then orders two rebuilds.
+pub(super) fn three_stores_are_damaged(stage: &mut StagedCluster<'_>) -> Played {
+    stage.open_rebuilding()?;
+    let damage = Damage { kind: DamageKind::Unreadable, cause: "a checksum".to_owned() };
+    (0..3).for_each(|node| rebuilds::mark(&mut stage.simulation.world, node, &damage));
+    (0..3).try_for_each(|node| stage.restart(node))?;
+    stage.await_world("all stores wait for a person", |world| {
+        (0..3).all(|node| state(world, node) == Some("needs-operator"))
+    })?;
+    stage.join()?;
+    let waiting = |world: &World| -> Vec<StoreId> {
+        let nodes = (0..3).filter(|node| state(world, *node) == Some("needs-operator"));
+        nodes.map(|node| world.nodes[node].store).collect()
+    };
+    stage.await_world("one store is drained", |world| {
+        (0..3).any(|node| state(world, node) == Some("drained")) && waiting(world).len() == 2
+    })?;
+    stage.simulation.world.rebuilds.is_ordered = true;
+    for store in waiting(&stage.simulation.world) {
+        let order = Change::RebuildStore { store, reply: Reply::new(drop) };
+        stage.simulation.world.tell_operator(|coordinator| coordinator.request(order))?;
+    }
+    stage.end_whole()
+}
+
 /// A second store has a bad table that no one has read. The scrub for the permit finds it.
 pub(super) fn the_scrub_for_a_permit_finds_damage(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_rebuilding()?;
