@@ -223,6 +223,7 @@ fn health(region: &Region) -> String {
     for pending in region.pending_peers.iter().filter(is_there) {
         wrong.push(format!("store {} catches up", pending.store_id));
     }
+    wrong.extend(region.damaged_stores.iter().map(|store| format!("store {store} is damaged")));
     if wrong.is_empty() { "ok".to_owned() } else { wrong.join("; ") }
 }
 
@@ -293,6 +294,11 @@ mod tests {
             (leader(&short).as_str(), health(&short).as_str()),
             ("none", "lacks a replica; store 1 is out of reach")
         );
+    }
+
+    #[test]
+    fn a_region_on_a_damaged_store_is_not_ok() {
+        assert_eq!(health(&Region { damaged_stores: vec![2], ..region() }), "store 2 is damaged");
     }
 
     #[test]

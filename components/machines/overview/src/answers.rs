@@ -50,6 +50,11 @@ pub struct Store {
 }
 
 impl Store {
+    /// Whether the coordinator knows of damage at the store. A rebuilt store is new, and has none.
+    pub fn is_damaged(&self) -> bool {
+        self.repair.as_ref().is_some_and(|repair| repair.state != "rebuilt")
+    }
+
     /// Whether the store has left because of damage.
     pub fn is_drained(&self) -> bool {
         self.repair.as_ref().is_some_and(|repair| repair.state == "drained")
@@ -469,6 +474,9 @@ pub struct Region {
     /// The stores of the members that the region has to do without.
     #[serde(skip_serializing)]
     pub missing_stores: Vec<u64>,
+    /// The stores of its members that are damaged, perhaps in other regions.
+    #[serde(skip_serializing)]
+    pub damaged_stores: Vec<u64>,
 }
 
 impl Region {

@@ -58,8 +58,9 @@ async fn probe_anew(cluster: &AdminClient, stores: &[Store]) -> Probes {
     probes
 }
 
-/// Adds to regions, as the coordinator tells them, what one poll of their stores shows: see [`annotate`]. Adds nothing
-/// when the coordinator does not name the stores.
+/// Adds to regions, as the coordinator tells them, what one poll of their stores shows: see [`annotate`]. A region
+/// with members on damaged stores also gets the field `damaged_stores`. Adds nothing when the coordinator does not name
+/// the stores.
 pub async fn mark_regions(cluster: &AdminClient, answers: &mut [Value]) {
     let (stores, settings, balance) = tokio::join!(cluster.stores(), cluster.settings(), cluster.balance_if_served());
     let Ok(stores) = stores else { return };
@@ -69,10 +70,20 @@ pub async fn mark_regions(cluster: &AdminClient, answers: &mut [Value]) {
     // Other stores have no say in these regions.
     let holders: BTreeSet<u64> = regions.iter().flat_map(|region| &region.peers).map(|peer| peer.store_id).collect();
     let holders: Vec<Store> = stores.iter().filter(|store| holders.contains(&store.store.id)).cloned().collect();
+    answers.iter_mut().for_each(|answer| mark_damage(answer, &holders));
     let mut probes = probe_anew(cluster, &holders).await;
     probes.miss_lost_stores(&stores, &regions);
     let poll = Poll { settings, balance, stores, probes, regions, ..Poll::default() };
     annotate(answers, &Overview::new(&poll, 0));
+}
+
+fn mark_damage(answer: &mut Value, stores: &[Store]) {
+    let Ok(region) = Region::deserialize(&*answer) else { return };
+    let damaged = stores.iter().filter(|store| store.is_damaged()).map(|store| store.store.id);
+    let damaged: Vec<u64> = damaged.filter(|store| region.peers.iter().any(|peer| peer.store_id == *store)).collect();
+    if !damaged.is_empty() {
+        answer["damaged_stores"] = damaged.into();
+    }
 }
 
 /// Adds the fields `has_quorum`, `ailments` and `missing_stores` to regions, as the coordinator tells them.
