@@ -1,6 +1,11 @@
 //! One snapshot on its way out, with its permit, its share of the bandwidth and its end.
+//!
+//! A low rate must not look like a broken stream. For example, twenty snapshots share 100 KiB a second. With chunks of
+//! one MiB, each receiver would hear nothing for minutes. So a chunk holds only what its stream moves in a second, and
+//! the snapshots take turns at the limiter.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use observe::metrics::{SnapshotOutcome, SnapshotPhase, SnapshotRefusal};
@@ -12,6 +17,9 @@ use crate::chunk::Chunk;
 use crate::rate::RateLimiter;
 use crate::sender::{SendConfig, SendError, SendStep, Sender};
 use crate::transfers::{CancelReason, Transfer, time_limit};
+
+/// The length of a stream's first chunks, and of all chunks of a very slow stream.
+const SHORTEST_CHUNK_BYTES: usize = 16 << 10;
 
 /// What the driver of a [`Delivery`] does next.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,7 +38,12 @@ pub enum DeliveryStep {
 pub struct Delivery {
     sender: Sender,
     limiter: RateLimiter,
-    deadline: Instant,
+    /// When the limiter has paid for this snapshot's last chunk, and for all chunks before it.
+    turn: Instant,
+    /// When the receiver has confirmed something last. `None` from that answer until the next step tells the time.
+    confirmed: Option<Instant>,
+    /// When the present stream was ready for its first chunk, and how many bytes were verified then.
+    stream_began: Option<(Instant, u64)>,
     /// `None` once it was delivered.
     transfer: Option<Transfer>,
 }
@@ -48,7 +61,8 @@ impl Delivery {
         transfer.enter(SnapshotPhase::Send, bytes, now);
         transfer.metrics().size.observe(bytes as f64);
         let sender = Sender::new(snapshot, config);
-        Self { sender, limiter, deadline: now + time_limit(bytes), transfer: Some(transfer) }
+        let turn = limiter.ready_at(now);
+        Self { sender, limiter, turn, confirmed: Some(now), stream_began: None, transfer: Some(transfer) }
     }
 
     /// What to offer on each new stream, beside raft's message.
@@ -59,28 +73,38 @@ impl Delivery {
     /// See [`Sender::connected`].
     pub fn connected(&mut self) {
         self.sender.connected();
+        self.stream_began = None;
     }
 
     /// What to do next.
     ///
     /// # Errors
-    /// `Cancelled` when it is not wanted any more or took too long. After an error that
+    /// `Cancelled` when it is not wanted any more or makes no progress. After an error that
     /// [may be retried](SendError::may_retry) the driver opens another stream later; after any other it drops this.
     pub fn step(&mut self, now: Instant) -> Result<DeliveryStep, SendError> {
         let Some(transfer) = &self.transfer else { return Ok(DeliveryStep::Delivered) };
-        let late = (now >= self.deadline).then_some(CancelReason::TimedOut);
+        let silence = now.since(*self.confirmed.get_or_insert(now));
+        let limit = time_limit(self.sender.snapshot().manifest().file_bytes());
+        let late = (silence >= limit).then_some(CancelReason::TimedOut);
         if let Some(reason) = transfer.cancelled().or(late) {
             return Err(SendError::Cancelled { reason });
         }
-        let ready_at = self.limiter.ready_at(now);
-        if ready_at > now && self.sender.may_send() {
-            return Ok(DeliveryStep::WaitUntil(ready_at));
+        if self.sender.may_send() {
+            // The limit may have been lifted since.
+            let turn = self.turn.min(self.limiter.ready_at(now));
+            if turn > now {
+                return Ok(DeliveryStep::WaitUntil(turn));
+            }
+            let verified = self.sender.verified_bytes();
+            let (began, verified_before) = *self.stream_began.get_or_insert((now, verified));
+            self.sender.limit_chunks(chunk_bytes(verified.saturating_sub(verified_before), now.since(began)));
         }
         match self.sender.step()? {
             SendStep::Wait => Ok(DeliveryStep::Wait),
             SendStep::Chunk(chunk) => {
                 let bytes = chunk.data.len() as u64;
                 self.limiter.take(now, bytes);
+                self.turn = self.limiter.ready_at(now);
                 transfer.count_bytes(bytes);
                 Ok(DeliveryStep::Chunk(chunk))
             }
@@ -95,6 +119,9 @@ impl Delivery {
 
     /// The receiver said something.
     pub fn answer(&mut self, answer: Answer) -> Result<(), SendError> {
+        if matches!(answer, Answer::Verified { .. }) {
+            self.confirmed = None;
+        }
         let outcome = self.sender.answer(answer);
         if let Some(transfer) = &self.transfer {
             transfer.progress(self.sender.verified_bytes());
@@ -104,4 +131,9 @@ impl Delivery {
         }
         outcome
     }
+}
+
+/// The length of the next chunk of a stream that has moved so many bytes in so much time.
+fn chunk_bytes(moved_bytes: u64, time: Duration) -> usize {
+    ((moved_bytes / time.as_secs().max(1)) as usize).max(SHORTEST_CHUNK_BYTES)
 }

@@ -19,7 +19,7 @@ use crate::numbers::SnapshotNumbers;
 use crate::rate::RateLimiter;
 use crate::received::Received;
 use crate::receiver::{Announced, ReceiveConfig, ReceiveError, ReceiveStep, Receiver};
-use crate::transfers::{CancelReason, Refused, Transfer, Transfers, time_limit};
+use crate::transfers::{CancelReason, Refused, Transfer, Transfers};
 
 /// Bounds of [`Receptions`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,7 +111,8 @@ struct Open {
     receiver: Receiver,
     transfer: Transfer,
     from_store: StoreId,
-    deadline: Instant,
+    /// About how many bytes were looked through after the last chunk.
+    inspected_bytes: u64,
 }
 
 impl Receptions {
@@ -160,7 +161,7 @@ impl Receptions {
         let bytes = receiver.manifest().file_bytes();
         transfer.expect(bytes);
         transfer.metrics().size.observe(bytes as f64);
-        Ok(Open { receiver, transfer, from_store: offer.from_store, deadline: now + time_limit(bytes) })
+        Ok(Open { receiver, transfer, from_store: offer.from_store, inspected_bytes: 0 })
     }
 
     /// A region's sender comes with a new stream before the end of the old one was noticed here: the old one ends, and
@@ -218,7 +219,8 @@ pub enum ReceptionStep {
 
 /// One snapshot being received on one stream: a [`Receiver`] within the store's limits.
 ///
-/// Dropping it removes everything; [`interrupted`](Self::interrupted) keeps it for a while.
+/// Dropping it removes everything; [`interrupted`](Self::interrupted) keeps it for a while. It may take any time: the
+/// driver interrupts a stream on which no chunk comes.
 pub struct Reception {
     shared: Arc<ReceptionTable>,
     /// `None` once it was received or failed.
@@ -249,7 +251,7 @@ impl Reception {
     /// When it was received, or failed.
     pub fn take(&mut self, chunk: &Chunk, now: Instant) -> Result<Taken, ReceptionError> {
         let limiter = self.shared.limiter.clone();
-        self.guarded(now, |open| {
+        self.guarded(|open| {
             let answer = open.receiver.take(chunk)?;
             let bytes = chunk.data.len() as u64;
             open.transfer.count_bytes(bytes);
@@ -273,7 +275,11 @@ impl Reception {
     /// # Panics
     /// When it was received or failed before, or when not every file [is here](Self::has_all).
     pub fn step(&mut self, budget: usize, now: Instant) -> Result<ReceptionStep, ReceptionError> {
-        let step = self.guarded(now, |open| open.receiver.step(budget))?;
+        let step = self.guarded(|open| {
+            open.inspected_bytes = open.inspected_bytes.saturating_add(budget as u64);
+            open.transfer.progress(open.inspected_bytes.min(open.receiver.manifest().file_bytes()));
+            open.receiver.step(budget)
+        })?;
         let received = match step {
             ReceiveStep::More => return Ok(ReceptionStep::More),
             ReceiveStep::Received(received) => received,
@@ -285,14 +291,9 @@ impl Reception {
     }
 
     /// Does something unless it was cancelled. A failure removes everything at once.
-    fn guarded<T>(
-        &mut self,
-        now: Instant,
-        action: impl FnOnce(&mut Open) -> Result<T, ReceiveError>,
-    ) -> Result<T, ReceptionError> {
+    fn guarded<T>(&mut self, action: impl FnOnce(&mut Open) -> Result<T, ReceiveError>) -> Result<T, ReceptionError> {
         let open = self.open.as_mut().expect("a reception that failed or was received goes no further");
-        let late = (now >= open.deadline).then_some(CancelReason::TimedOut);
-        match open.transfer.cancelled().or(late) {
+        match open.transfer.cancelled() {
             // What was received so far is what the newer stream goes on with.
             Some(CancelReason::Superseded) => return Err(ReceptionError::Cancelled(CancelReason::Superseded)),
             Some(reason) => {

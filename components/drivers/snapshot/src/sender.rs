@@ -104,6 +104,8 @@ pub enum SendStep {
 pub struct Sender {
     snapshot: Arc<BuiltSnapshot>,
     config: SendConfig,
+    /// The length of the next chunks.
+    chunk_bytes: usize,
     files: Vec<FileOffsets>,
     /// Requests for something again, on all streams.
     repeats: u32,
@@ -133,7 +135,15 @@ impl Sender {
     pub fn new(snapshot: Arc<BuiltSnapshot>, config: SendConfig) -> Self {
         let files = snapshot.manifest().files().iter();
         let files = files.map(|file| FileOffsets { size: file.bytes, sent: 0, verified: 0 }).collect();
-        Self { snapshot, config, files, repeats: 0, attempt: 0, stage: SendPhase::Offering }
+        Self {
+            snapshot,
+            config,
+            chunk_bytes: config.chunk_bytes,
+            files,
+            repeats: 0,
+            attempt: 0,
+            stage: SendPhase::Offering,
+        }
     }
 
     /// What is sent.
@@ -157,6 +167,11 @@ impl Sender {
         }
     }
 
+    /// Makes the next chunks at most so long.
+    pub(crate) fn limit_chunks(&mut self, bytes: usize) {
+        self.chunk_bytes = bytes.min(self.config.chunk_bytes);
+    }
+
     /// Whether the next step gives a chunk.
     pub fn may_send(&self) -> bool {
         self.stage == SendPhase::Sending && self.next_piece().is_some()
@@ -166,7 +181,7 @@ impl Sender {
     fn next_piece(&self) -> Option<(usize, u64)> {
         let place = self.files.iter().position(|file| file.sent < file.size)?;
         let FileOffsets { size, sent, .. } = self.files[place];
-        let length = (size - sent).min(self.config.chunk_bytes.clamp(1, MAX_CHUNK_BYTES) as u64);
+        let length = (size - sent).min(self.chunk_bytes.clamp(1, MAX_CHUNK_BYTES) as u64);
         let under_way: u64 = self.files.iter().map(|file| file.sent - file.verified).sum();
         (under_way == 0 || under_way + length <= self.config.window_bytes).then_some((place, length))
     }

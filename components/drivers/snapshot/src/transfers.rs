@@ -64,11 +64,11 @@ pub enum CancelReason {
     PeerRemoved,
     /// The same snapshot is offered on a newer stream.
     Superseded,
-    /// A person asked for it.
+    /// The region's leader has withdrawn it. The leader's log says why.
     Requested,
     /// The store stops.
     Stopping,
-    /// It took longer than it may.
+    /// Its receiver has confirmed nothing for longer than the [`time_limit`].
     TimedOut,
 }
 
@@ -80,9 +80,9 @@ impl CancelReason {
             Self::EpochChanged => "the region changed",
             Self::PeerRemoved => "a peer was removed",
             Self::Superseded => "it is offered again on a newer stream",
-            Self::Requested => "a person asked for it",
+            Self::Requested => "its leader has stepped down, or the member is removed or needs another snapshot",
             Self::Stopping => "the store stops",
-            Self::TimedOut => "it took too long",
+            Self::TimedOut => "it has made no progress for too long",
         }
     }
 }
@@ -281,7 +281,8 @@ impl Drop for Transfer {
     }
 }
 
-/// How long sending or receiving so many bytes may take: as long as at one MiB a second, and ten minutes at the least.
+/// How long the sender of so many bytes waits for the receiver's next confirmation: one second for each MiB, and at
+/// least ten minutes. A receiver of release 0.5 says nothing while it verifies the files.
 pub fn time_limit(bytes: u64) -> Duration {
     Duration::from_secs((bytes >> 20).max(600))
 }

@@ -7,8 +7,8 @@ use observe::metrics::{SnapshotOutcome, SnapshotPhase, SnapshotRefusal};
 use observe::{Registry, SnapshotMetrics};
 use snapshot::{
     Answer, BuildConfig, CancelReason, Chunk, Delivery, DeliveryStep, Direction, Offer, RateLimiter, ReceiveConfig,
-    Received, Reception, ReceptionConfig, ReceptionError, ReceptionStep, Receptions, RefusalKind, Refused, SendError,
-    SnapshotNumbers, Transfer, TransferLimits, Transfers, time_limit,
+    Received, Reception, ReceptionConfig, ReceptionError, ReceptionStep, Receptions, RefusalKind, Refused, SendConfig,
+    SendError, SnapshotNumbers, Transfer, TransferLimits, Transfers, time_limit,
 };
 use types::Instant;
 
@@ -234,24 +234,44 @@ fn what_is_cancelled_stops_on_both_sides_and_leaves_nothing() {
 }
 
 #[test]
-fn a_snapshot_that_takes_too_long_is_given_up() {
+fn a_slow_snapshot_goes_on_and_one_without_progress_is_given_up() {
     let (from, to) = (Store::sending(), Store::receiving());
-    let limit = time_limit(0);
-    assert_eq!(limit, Duration::from_secs(600));
+    assert_eq!(time_limit(0), Duration::from_secs(600));
     assert_eq!(time_limit(3 << 40), Duration::from_secs(3 << 20));
     let mut delivery = from.delivery(at(0));
-    let mut reception = connect(&mut delivery, &to, at(1000)).unwrap();
-    let chunk = match delivery.step(at(599_999)).unwrap() {
-        DeliveryStep::Chunk(chunk) => chunk,
-        other => panic!("{other:?}"),
-    };
-    reception.take(&chunk, at(600_999)).unwrap();
-    let timed_out = CancelReason::TimedOut;
-    assert!(matches!(delivery.step(at(600_000)), Err(SendError::Cancelled { reason }) if reason == timed_out));
-    assert!(
-        matches!(reception.take(&chunk, at(601_000)), Err(ReceptionError::Cancelled(reason)) if reason == timed_out)
-    );
-    assert_eq!(to.host.names(), [""; 0]);
+    let mut reception = connect(&mut delivery, &to, at(0)).unwrap();
+    for hour in 0..5 {
+        assert_eq!(pump(&mut delivery, &mut reception, 1, at(hour * 3_600_000)), 1);
+    }
+    let last = 5 * 3_600_000;
+    assert!(delivery.step(at(last)).is_ok() && delivery.step(at(last + 599_999)).is_ok());
+    let ended = delivery.step(at(last + 600_000));
+    assert!(matches!(ended, Err(SendError::Cancelled { reason: CancelReason::TimedOut })), "{ended:?}");
+}
+
+#[test]
+fn snapshots_that_share_a_low_rate_each_send_a_chunk_every_few_seconds() {
+    let host = Host::memory().with_region().with_data(1, 600, 4000);
+    let from = Store::new(host, TransferLimits::default(), 20 << 10);
+    let mut streams: Vec<_> = (0..4_u64)
+        .map(|store| {
+            let built = Arc::new(from.host.build(BuildConfig::default()));
+            let transfer = from.transfers.begin(Direction::Outgoing, REGION, store.into(), at(0)).unwrap();
+            let mut delivery = Delivery::begin(built, transfer, from.limiter.clone(), SendConfig::default(), at(0));
+            let reception = connect(&mut delivery, &Store::receiving(), at(0)).unwrap();
+            (delivery, reception, at(0))
+        })
+        .collect();
+    for now in (0..30_000).step_by(100).map(at) {
+        for (delivery, reception, last_chunk) in &mut streams {
+            if pump(delivery, reception, 1, now) == 1 {
+                *last_chunk = now;
+            }
+            assert!(now.since(*last_chunk) < Duration::from_secs(5), "no chunk from {last_chunk:?} to {now:?}");
+        }
+    }
+    let sent = from.metrics.bytes[SnapshotPhase::Send].get() >> 10;
+    assert!((600..=680).contains(&sent), "{sent} KiB in 30 s");
 }
 
 #[test]

@@ -163,6 +163,7 @@ impl Incoming {
     async fn receive(&mut self) -> Result<(), End> {
         let (message, mut open) = self.take_offer().await?;
         self.say(open.reception().wanted()).await?;
+        let mut last_answer = None;
         while !open.reception().has_all() {
             let chunk = self.next_chunk().await?;
             let taken;
@@ -170,7 +171,8 @@ impl Incoming {
             // The sender's window stays closed meanwhile: so a limit here slows it there.
             sleep(taken.ready_at.since(self.context.collaborators.clock.now())).await;
             if let Some(answer) = taken.answer {
-                self.say(answer).await?;
+                self.say(answer.clone()).await?;
+                last_answer = Some(answer);
             }
         }
         loop {
@@ -178,7 +180,12 @@ impl Incoming {
             (open, step) = open.step(|reception, now| reception.step(VERIFY_BYTES, now)).await?;
             match step {
                 ReceptionStep::More if self.answers.is_closed() => return Err(End::Gone),
-                ReceptionStep::More => {}
+                // The last confirmation is repeated, so that the sender waits for a slow disk.
+                ReceptionStep::More => {
+                    if let Some(answer) = last_answer.clone() {
+                        self.say(answer).await?;
+                    }
+                }
                 // The store has the snapshot before the sender hears of it: the sender then deletes its files.
                 ReceptionStep::Received(received, transfer) => {
                     let store = Arc::clone(&self.context.collaborators.receiver);
