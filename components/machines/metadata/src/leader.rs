@@ -13,10 +13,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use placement::{
-    AdminRequest, OperatorId, Placement, RegionCommand, RegionLoad, RegionReport, RegionTable, Slowness, SplitPolicy,
-    StoreLoad, StoreMerges,
+    AdminRequest, CopyPhase, CopyPosition, OperatorId, Placement, RegionCommand, RegionLoad, RegionReport, RegionTable,
+    Slowness, SnapshotReport, SplitPolicy, StoreLoad, StoreMerges,
 };
-use proto::coordinator::{Merges, Repair, Soundness};
+use proto::coordinator::{Merges, Repair, SnapshotProgress, Soundness, snapshot_progress};
 use proto::pdpb::StoreStats;
 use types::recovery_fence::RECOVERY_FENCE_STEP;
 use types::{Bounds, ClusterKind, Instant, PeerId, RegionId, StoreId, Term, Timestamp, planted};
@@ -331,6 +331,10 @@ impl Leader {
         }
         let silent: Vec<StoreId> = stats.silent_stores.iter().copied().map(StoreId).collect();
         self.placement.hear_neighbours(at.now, store, &silent);
+        if let Some(snapshots) = &stats.snapshots {
+            let reports: Vec<SnapshotReport> = snapshots.in_flight.iter().map(snapshot_report).collect();
+            self.placement.hear_snapshots(at.now, store, snapshots.received_bytes, &reports);
+        }
         self.heard.insert(store, Heard { now: at.now, unix_ms: at.unix_ms, stats });
         self.follow_merges(at.now);
         let mut take = || self.ids.take_reserved(self.meta.id_bound).map(PeerId);
@@ -631,4 +635,15 @@ fn load(stats: &StoreStats) -> StoreLoad {
         is_slow: stats.is_slow,
         since_restart: stats.since_restart_ms.map(Duration::from_millis),
     }
+}
+
+fn snapshot_report(progress: &SnapshotProgress) -> SnapshotReport {
+    let phase = match progress.phase() {
+        snapshot_progress::Phase::Build => CopyPhase::Build,
+        snapshot_progress::Phase::Transfer => CopyPhase::Transfer,
+        snapshot_progress::Phase::Verify => CopyPhase::Verify,
+        snapshot_progress::Phase::Install => CopyPhase::Install,
+    };
+    let position = CopyPosition { phase, done_bytes: progress.done_bytes, total_bytes: progress.total_bytes };
+    SnapshotReport { region: RegionId(progress.region_id), to: StoreId(progress.to_store_id), position }
 }

@@ -124,7 +124,7 @@ settings! {
     "schedule.split-merge-interval" => split_merge_interval: Duration = Duration::from_secs(60 * 60), duration();
     /// How long a step may take that moves no data.
     "schedule.fast-step-timeout" => fast_step_timeout: Duration = Duration::from_secs(60), duration();
-    /// How long a step may take that moves data; more for large regions.
+    /// How long a step that moves data may make no progress; more for large regions.
     "schedule.slow-step-timeout" => slow_step_timeout: Duration = Duration::from_secs(10 * 60), duration();
     /// Whether several changes of membership are made in one step.
     "schedule.enable-joint-consensus" => enable_joint_consensus: bool = true, switch();

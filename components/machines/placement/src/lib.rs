@@ -15,6 +15,7 @@
 //! - New replicas are added before old ones are removed. A new replica votes only after it has caught up.
 //! - A merge occupies both of its regions: neither has another operator.
 //! - The load of operators on a store is bounded: their number, snapshots, and peers added and removed per minute.
+//! - A copy that makes progress never times out, however slow it is (B14).
 //! - With steady sizes and loads the schedulers come to rest, and then make no operator (B1 to B3).
 //! - **C4.** Only checkers and people move the system region. No operator takes the vote from its leader: the
 //!   leadership moves first, and the next coordinator's placement moves the peer.
@@ -57,6 +58,7 @@ pub use drain::Drain;
 pub use machine::{LEAST_LEADERSHIP, Placement};
 pub use operator::command::{CommandKind, RegionCommand, SplitPolicy};
 pub use operator::controller::{OperatorRecord, Totals};
+pub use operator::copies::{CopyPhase, CopyPosition, SnapshotReport, StoreCopies};
 pub use operator::error::PlacementError;
 pub use operator::members::Members;
 pub use operator::step::Step;

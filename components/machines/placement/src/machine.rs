@@ -14,6 +14,7 @@ use crate::evidence;
 pub use crate::evidence::PREPARE_TIMEOUT;
 use crate::operator::command::RegionCommand;
 use crate::operator::controller::{Controller, OperatorRecord, Proposal, Reaction, Totals};
+use crate::operator::copies::SnapshotReport;
 use crate::operator::error::PlacementError;
 use crate::operator::step::Step;
 use crate::operator::{Ending, Operator, OperatorId, Priority, Scheduler};
@@ -360,6 +361,12 @@ impl Placement {
         if !silent.is_empty() {
             self.waiting.extend(self.controller.give_up_transfers(now, |store| absences.is_away(store)));
         }
+    }
+
+    /// A store's snapshots in flight, and the bytes of all snapshots that it has received since its start (B14). The
+    /// caller tells them before the [heartbeat](Self::store_heartbeat) that has them.
+    pub fn hear_snapshots(&mut self, now: Instant, store: StoreId, received_bytes: u64, snapshots: &[SnapshotReport]) {
+        self.controller.hear_snapshots(now, store, received_bytes, snapshots);
     }
 
     /// A store's report. It also moves the time forward for all operators.

@@ -7,6 +7,7 @@ use types::{Instant, PeerRole, StoreId};
 use crate::checker::obstacle::Obstacle;
 use crate::drain::Drain;
 use crate::machine::Placement;
+use crate::operator::copies::StoreCopies;
 use crate::operator::{Ending, Operator};
 use crate::plan::candidates::Unfit;
 use crate::table::RegionReport;
@@ -21,9 +22,13 @@ impl Obstacle {
         match self {
             Self::Halted | Self::Quorum | Self::NoSuccessor => true,
             Self::NoStore(unfit) => unfit <= Unfit::Disconnected,
-            Self::Unprepared | Self::Operators | Self::RemovalLimit | Self::Sending | Self::NoIds | Self::Learner => {
-                false
-            }
+            Self::Unprepared
+            | Self::Operators
+            | Self::RemovalLimit
+            | Self::Sending
+            | Self::Copying
+            | Self::NoIds
+            | Self::Learner => false,
         }
     }
 }
@@ -60,15 +65,22 @@ impl Placement {
         (is_lost && self.cluster().peers(store) > 0).then(|| self.drain(now, store))
     }
 
-    /// For how long an operator has finished no step. An operator that repeats one that timed out inherits its wait.
+    /// How the copies to a store stand.
+    pub fn copies_to(&self, now: Instant, store: StoreId) -> StoreCopies {
+        self.context(now).controller.copies().to(store)
+    }
+
+    /// For how long an operator has made no progress. An operator that repeats one that timed out inherits its wait,
+    /// until it finishes a step or moves data.
     pub fn standstill(&self, now: Instant, operator: &Operator) -> Duration {
         let earlier = self.records().rev().find(|record| record.operator.region == operator.region);
         let repeated = earlier.filter(|record| {
             matches!(record.ending, Ending::TimedOut(_))
                 && record.operator.name == operator.name
                 && operator.current == 0
+                && !self.context(now).controller.copies().has_moved_data(operator.region)
                 && operator.created.since(record.ended) <= RETRY_WITHIN
         });
-        now.since(repeated.map_or(operator, |record| &record.operator).step_began)
+        now.since(repeated.map_or(operator, |record| &record.operator).advanced)
     }
 }

@@ -158,8 +158,8 @@ fn a_drain_says_what_it_waits_for() {
     let then = many.now;
     many.hear_stores();
     let limited = many.placement.drain(then, 3.into());
-    assert_eq!((limited.regions, limited.moving), (40, 15));
-    assert_eq!(limited.waiting, BTreeMap::from([(Obstacle::NoStore(Unfit::Limited), 25)]));
+    assert_eq!((limited.regions, limited.moving), (40, 4));
+    assert_eq!(limited.waiting, BTreeMap::from([(Obstacle::NoStore(Unfit::Copies), 36)]));
     assert!(!limited.is_stalled(), "some move");
 
     let mut config = PlacementConfig::default();
@@ -397,10 +397,17 @@ fn a_store_gets_only_so_many_peers_a_minute() {
         bench.set(large);
     }
     bench.leave(3, &[]);
-    bench.hear_stores();
-    assert_eq!(bench.placement.operators().len(), 15);
-    bench.hear_stores();
-    assert_eq!(bench.placement.operators().len(), 17, "ten seconds later two more, in store 4's time");
+    let moved = |bench: &mut Bench| {
+        while let Some(region) = bench.placement.operators().map(|operator| operator.region()).min() {
+            bench.obey_all(region.0);
+        }
+        bench.placement.cluster().counts(4.into()).regions
+    };
+    bench.hear_store(4.into(), bench.stores[&4.into()]);
+    assert_eq!(moved(&mut bench), 15);
+    bench.pass(Duration::from_secs(10));
+    bench.hear_store(4.into(), bench.stores[&4.into()]);
+    assert_eq!(moved(&mut bench), 17, "ten seconds later two more, in store 4's time");
 }
 
 #[test]

@@ -6,6 +6,7 @@ mod balance;
 mod checkers;
 mod cluster;
 mod common;
+mod copies;
 mod merges;
 mod model;
 mod operators;

@@ -509,9 +509,13 @@ pub struct StoreStats {
     pub program_level: u32,
     #[prost(uint32, tag = "1007")]
     pub data_level: u32,
-    /// Not here, skipped when it comes: 31 dfs.
     #[prost(message, optional, tag = "1008")]
     pub soundness: ::core::option::Option<super::raftyard::coordinator::Soundness>,
+    /// Absent in a store of release 0.5 or earlier.
+    ///
+    /// Not here, skipped when it comes: 31 dfs.
+    #[prost(message, optional, tag = "1020")]
+    pub snapshots: ::core::option::Option<super::raftyard::coordinator::Snapshots>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PeerStat {

@@ -109,6 +109,76 @@ pub struct Merges {
     #[prost(uint64, tag = "4")]
     pub busy_bytes_per_second: u64,
 }
+/// What a store's heartbeat says about its snapshots (B14).
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Snapshots {
+    /// Those that it builds, sends, receives or installs.
+    #[prost(message, repeated, tag = "1")]
+    pub in_flight: ::prost::alloc::vec::Vec<SnapshotProgress>,
+    /// The bytes of snapshots that it has received since its start.
+    #[prost(uint64, tag = "2")]
+    pub received_bytes: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SnapshotProgress {
+    #[prost(uint64, tag = "1")]
+    pub region_id: u64,
+    /// The store that gets the snapshot.
+    #[prost(uint64, tag = "2")]
+    pub to_store_id: u64,
+    #[prost(enumeration = "snapshot_progress::Phase", tag = "3")]
+    pub phase: i32,
+    /// The bytes that this phase is done with, and the bytes of the snapshot's files. The total is 0 during the build.
+    #[prost(uint64, tag = "4")]
+    pub done_bytes: u64,
+    #[prost(uint64, tag = "5")]
+    pub total_bytes: u64,
+}
+/// Nested message and enum types in `SnapshotProgress`.
+pub mod snapshot_progress {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Phase {
+        Build = 0,
+        Transfer = 1,
+        Verify = 2,
+        Install = 3,
+    }
+    impl Phase {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Build => "BUILD",
+                Self::Transfer => "TRANSFER",
+                Self::Verify => "VERIFY",
+                Self::Install => "INSTALL",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "BUILD" => Some(Self::Build),
+                "TRANSFER" => Some(Self::Transfer),
+                "VERIFY" => Some(Self::Verify),
+                "INSTALL" => Some(Self::Install),
+                _ => None,
+            }
+        }
+    }
+}
 /// What a store's heartbeat says about its data (H5).
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Soundness {

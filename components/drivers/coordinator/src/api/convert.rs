@@ -114,6 +114,7 @@ pub fn store_stats(stats: &pdpb::StoreStats) -> pdpb::StoreStats {
         program_level: stats.program_level,
         data_level: stats.data_level,
         soundness: stats.soundness.clone(),
+        snapshots: stats.snapshots.clone(),
         ..store_stats_message(stats)
     }
 }

@@ -117,6 +117,9 @@ impl Context<'_> {
         if !self.may_send(region) {
             return Err(Verdict::Waits(Obstacle::Sending));
         }
+        if self.limits_copies() && !self.controller.copies().may_send(region.leader.store_id) {
+            return Err(Verdict::Waits(Obstacle::Copying));
+        }
         ids().map(|id| Peer::voter(id, store)).ok_or(Verdict::Waits(Obstacle::NoIds))
     }
 

@@ -17,6 +17,8 @@ pub enum Obstacle {
     RemovalLimit,
     /// The leader's store sends as many snapshots as it may.
     Sending,
+    /// The leader's store sends as many copies as a store sends at a time (B14).
+    Copying,
     /// There are no ids for new peers at hand.
     NoIds,
     /// Too few voters are healthy to agree on a change, or would be behind it.
@@ -39,6 +41,7 @@ impl Obstacle {
             }
             Self::RemovalLimit => "the store lost as many peers lately as schedule.store-limit allows",
             Self::Sending => "the leaders' stores send as many snapshots as schedule.max-snapshot-count allows",
+            Self::Copying => "the leaders' stores send other copies first",
             Self::NoIds => "no ids for new peers are at hand",
             Self::Quorum => "too few of the voters are healthy: bring their stores back first",
             Self::Learner => "the peers that take their place have not caught up yet",
@@ -50,7 +53,7 @@ impl Obstacle {
     pub(crate) fn is_limit(self) -> bool {
         match self {
             Self::NoStore(unfit) => unfit.is_limit(),
-            Self::Operators | Self::RemovalLimit | Self::Sending | Self::NoIds => true,
+            Self::Operators | Self::RemovalLimit | Self::Sending | Self::Copying | Self::NoIds => true,
             Self::Halted | Self::Unprepared | Self::Quorum | Self::Learner | Self::NoSuccessor => false,
         }
     }
@@ -65,6 +68,7 @@ impl Obstacle {
             | Self::Operators
             | Self::RemovalLimit
             | Self::Sending
+            | Self::Copying
             | Self::NoIds
             | Self::NoSuccessor => true,
         }

@@ -128,11 +128,10 @@ fn fill_up(
     }
 }
 
-/// A learner that an earlier operator left is waited for, but not for ever: another store may do better.
+/// A learner that an earlier operator left is waited for while its copy makes progress. After that, another store may
+/// do better.
 fn wait_for(context: Context<'_>, region: &RegionReport, learner: Peer) -> Verdict {
-    let step = Step::AddLearner { peer: learner };
-    let since = context.cluster.table().pending_since(region.id(), learner.id).unwrap_or(context.now);
-    if context.now.since(since) > step.timeout(context.config, region.bytes()) {
+    if context.controller.copies().is_overdue(context.config, context.now, region.id(), learner.store_id) {
         return context.remove(region, learner, "remove-stuck-learner", Priority::Medium);
     }
     Verdict::Waits(Obstacle::Learner)

@@ -7,6 +7,7 @@ use types::{Instant, Peer, RegionId, StoreId};
 
 use crate::config::PlacementConfig;
 use crate::operator::command::RegionCommand;
+use crate::operator::copies::{Copies, SnapshotReport};
 use crate::operator::error::PlacementError;
 use crate::operator::influence::{Influence, Influences, Running};
 use crate::operator::limits::{Charge, StoreLimits};
@@ -75,6 +76,7 @@ pub(crate) struct Controller {
     merging: BTreeMap<RegionId, RegionId>,
     records: VecDeque<OperatorRecord>,
     influence: Influences,
+    copies: Copies,
     recent: Recent,
     /// The operators of each scheduler so far.
     begun: [u64; Scheduler::ALL.len()],
@@ -126,6 +128,26 @@ impl Controller {
 
     pub(crate) fn recent(&self) -> &Recent {
         &self.recent
+    }
+
+    pub(crate) fn copies(&self) -> &Copies {
+        &self.copies
+    }
+
+    /// A store tells how far its snapshots are. Each operator whose own snapshot has made progress gets its time anew.
+    pub(crate) fn hear_snapshots(
+        &mut self,
+        now: Instant,
+        store: StoreId,
+        received_bytes: u64,
+        snapshots: &[SnapshotReport],
+    ) {
+        for (region, to) in self.copies.hear(now, store, received_bytes, snapshots) {
+            let adds = |operator: &&mut Operator| operator.adding().is_some_and(|peer| peer.store_id == to);
+            if let Some(operator) = self.running.get_mut(&region).filter(adds) {
+                operator.advanced = now;
+            }
+        }
     }
 
     /// A region has reported another leader.
@@ -201,7 +223,7 @@ impl Controller {
             plan,
             current: 0,
             created: now,
-            step_began: now,
+            advanced: now,
             commanded: now,
             epoch: region.descriptor.epoch,
             approximate_bytes: bytes,
@@ -240,11 +262,15 @@ impl Controller {
         region: &RegionReport,
         rates: Rates,
     ) -> Reaction {
-        let Some(operator) = self.running.get_mut(&region.id()) else { return Reaction::Idle };
+        let Some(operator) = self.running.get_mut(&region.id()) else {
+            self.copies.follow(config, now, region, None);
+            return Reaction::Idle;
+        };
         self.influence.remove(operator);
         let advance = operator.advance(config, now, region);
         operator.count_shifts(region, rates);
         self.influence.add(operator);
+        self.copies.follow(config, now, region, operator.adding());
         match advance {
             Advance::UnderWay(command) => {
                 if command.is_some() {
@@ -283,6 +309,7 @@ impl Controller {
         let Some(operator) = self.running.remove(&region) else { return false };
         self.merging.retain(|_, source| *source != region);
         self.influence.remove(&operator);
+        self.copies.operator_ended(region);
         self.recent.ended(now, &operator, &ending);
         let counter = match ending {
             Ending::Finished => &mut self.totals.finished,
@@ -303,6 +330,7 @@ impl Controller {
 
     /// Ends the operators that have used up their time, and gives their regions.
     pub(crate) fn expire(&mut self, config: &PlacementConfig, now: Instant) -> Vec<RegionId> {
+        self.copies.review(config, now);
         let overdue = |operator: &Operator| Some((operator.region, operator.overdue(config, now)?));
         let late: Vec<_> = self.running.values().filter_map(overdue).collect();
         self.end_each(now, late)
@@ -387,6 +415,7 @@ impl Controller {
 
     /// The table has lost a region. Its operator goes on, but has no counts left to change.
     pub(crate) fn forget_region(&mut self, region: RegionId) {
+        self.copies.forget_region(region);
         if let Some(operator) = self.running.get_mut(&region) {
             self.influence.remove(operator);
             operator.shifts.clear();

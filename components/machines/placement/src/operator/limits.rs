@@ -7,8 +7,11 @@ use types::{Instant, StoreId};
 use crate::config::UNLIMITED;
 use crate::table::StoreMap;
 
-/// The default size of a region. A smaller one costs its share of that, and at least a fifth.
+/// The default size of a region.
 const FULL_REGION_BYTES: u64 = 256 << 20;
+
+/// The [`share`] of a region of that size.
+pub(super) const FULL_SHARE: u64 = 1000;
 
 /// How much may be saved up while nothing happens.
 const SAVED_UP: Duration = Duration::from_secs(60);
@@ -29,10 +32,14 @@ pub(crate) struct StoreLimits {
     full_at: StoreMap<[Instant; 2]>,
 }
 
+/// What a region counts against a limit. A small one counts by its size, and at least as a fifth of a full one.
+pub(super) fn share(approximate_bytes: u64) -> u64 {
+    (approximate_bytes.min(FULL_REGION_BYTES) * FULL_SHARE / FULL_REGION_BYTES).max(FULL_SHARE / 5)
+}
+
 fn cost(store_limit: u64, approximate_bytes: u64) -> Duration {
     let normal = Duration::from_secs(60) / u32::try_from(store_limit.max(1)).unwrap_or(u32::MAX);
-    let thousandths = (approximate_bytes.min(FULL_REGION_BYTES) * 1000 / FULL_REGION_BYTES).max(200);
-    normal * thousandths as u32 / 1000
+    normal * share(approximate_bytes) as u32 / FULL_SHARE as u32
 }
 
 impl StoreLimits {

@@ -7,6 +7,7 @@
 
 pub mod command;
 pub mod controller;
+pub(crate) mod copies;
 pub mod error;
 mod influence;
 mod limits;
@@ -17,11 +18,10 @@ mod shift;
 pub mod step;
 
 use std::fmt;
-use std::time::Duration;
 
 pub use origin::{Origin, Scheduler};
 pub(crate) use shift::Shift;
-use types::{Instant, RegionDescriptor, RegionEpoch, RegionId, StoreId};
+use types::{Instant, Peer, RegionDescriptor, RegionEpoch, RegionId, StoreId};
 
 use crate::config::PlacementConfig;
 use crate::operator::command::RegionCommand;
@@ -87,7 +87,8 @@ pub struct Operator {
     pub(crate) plan: Vec<PlannedStep>,
     pub(crate) current: usize,
     pub(crate) created: Instant,
-    pub(crate) step_began: Instant,
+    /// When its present step began, or the copy of that step made progress last.
+    pub(crate) advanced: Instant,
     /// When its command was given last.
     pub(crate) commanded: Instant,
     pub(crate) epoch: RegionEpoch,
@@ -206,9 +207,12 @@ impl Operator {
         })
     }
 
-    /// How long all of it may take.
-    fn timeout(&self, config: &PlacementConfig) -> Duration {
-        self.steps().map(|step| step.timeout(config, self.approximate_bytes)).sum()
+    /// The learner that its present step adds.
+    fn adding(&self) -> Option<Peer> {
+        match self.remaining().next()? {
+            Step::AddLearner { peer } => Some(*peer),
+            _ => None,
+        }
     }
 
     /// Takes what its region reports.
@@ -217,7 +221,7 @@ impl Operator {
             match planned.progress(region, &self.plan[self.current + 1..]) {
                 StepProgress::Finished => {
                     self.current += 1;
-                    self.step_began = now;
+                    self.advanced = now;
                 }
                 StepProgress::UnderWay { command } => return self.go_on(config, now, region, command),
                 StepProgress::Impossible(why) => return Advance::Ended(Ending::Cancelled(why.to_owned())),
@@ -240,11 +244,10 @@ impl Operator {
         Advance::UnderWay(command)
     }
 
-    /// The ending of an operator that has used up its time.
+    /// The ending of an operator that has made no progress for the time of its step.
     pub(crate) fn overdue(&self, config: &PlacementConfig, now: Instant) -> Option<Ending> {
         let step = &self.plan.get(self.current)?.step;
-        let late = now.since(self.step_began) > step.timeout(config, self.approximate_bytes)
-            || now.since(self.created) > self.timeout(config);
+        let late = now.since(self.advanced) > step.timeout(config, self.approximate_bytes);
         late.then(|| Ending::TimedOut(step.name()))
     }
 }

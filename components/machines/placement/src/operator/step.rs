@@ -10,7 +10,7 @@ use crate::operator::command::{CommandKind, SplitPolicy};
 use crate::operator::members::{Members, Misfit};
 use crate::table::RegionReport;
 
-/// How many bytes a second a snapshot moves at the least; a region has time accordingly.
+/// A step has one second for so many bytes of its region: not all of its work shows as progress.
 const SLOWEST_SNAPSHOT_BYTES_PER_SECOND: u64 = 1 << 20;
 
 /// One step.
@@ -106,7 +106,7 @@ impl Step {
         matches!(self, Self::AddLearner { .. } | Self::Split { .. } | Self::Merge { .. })
     }
 
-    /// How long it may take in a region of this size.
+    /// How long it may make no progress in a region of this size.
     pub fn timeout(&self, config: &PlacementConfig, approximate_bytes: u64) -> Duration {
         if self.is_slow() {
             let moving = Duration::from_secs(approximate_bytes / SLOWEST_SNAPSHOT_BYTES_PER_SECOND);

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use types::{Instant, Peer, StoreId};
 
-use crate::config::PlacementConfig;
+use crate::config::{PlacementConfig, UNLIMITED};
 use crate::operator::controller::Controller;
 use crate::plan::score::{fill, is_isolated, isolation};
 use crate::policy::{LeaderBar, Policy};
@@ -52,6 +52,8 @@ pub enum Unfit {
     Snapshots,
     /// As many of its peers as may be have not caught up.
     PendingPeers,
+    /// As many copies come to it as come to a store at a time (B14).
+    Copies,
     /// It got as many peers lately as it may.
     Limited,
 }
@@ -72,6 +74,7 @@ impl Unfit {
             Self::FillsUp => "the copies under way will leave it low on space",
             Self::Snapshots => "it takes part in too many snapshots",
             Self::PendingPeers => "too many of its peers have not caught up",
+            Self::Copies => "it receives other copies first",
             Self::Limited => "it got many peers lately",
         }
     }
@@ -96,6 +99,7 @@ impl Unfit {
             Self::PendingPeers => {
                 "as many of the other stores' peers as schedule.max-pending-peer-count allows have not caught up"
             }
+            Self::Copies => "the other stores receive other copies first",
             Self::Limited => "the other stores got as many peers lately as schedule.store-limit allows",
         }
     }
@@ -149,8 +153,14 @@ impl<'a> Context<'a> {
             (load.receiving_snapshots.max(influence.adding) >= self.config.max_snapshot_count, Unfit::Snapshots),
             (pending >= self.config.max_pending_peer_count, Unfit::PendingPeers),
             (!self.controller.add_limit(self.config, self.now, bytes)(store.id), Unfit::Limited),
+            (self.limits_copies() && !self.controller.copies().may_receive(store.id), Unfit::Copies),
         ];
         checks.into_iter().find(|(is_so, _)| *is_so).map_or(Ok(()), |(_, unfit)| Err(unfit))
+    }
+
+    /// Whether a copy waits for the other copies of its two stores. The system region's does not (C4).
+    pub(crate) fn limits_copies(&self) -> bool {
+        self.config.max_snapshot_count != UNLIMITED
     }
 
     /// Whether the store of a region's leader may send one more snapshot.
@@ -167,7 +177,8 @@ impl<'a> Context<'a> {
 
     /// The best store that passes `check`, for a new peer of a region whose peers on `others` stay. It is the best
     /// isolated one, then the emptiest. A store that the rule needs as a leader comes first, and for the system region
-    /// one of the coordinator's own stores. A slow or evicted store comes last.
+    /// one of the coordinator's own stores. A slow or evicted store comes last, and so does one at which copies have
+    /// timed out.
     ///
     /// # Errors
     /// What stands in the way of the stores that are nearest to be fit.
@@ -224,6 +235,7 @@ impl<'a> Context<'a> {
                     region.is_system() && !store.is_for_coordinator(),
                     Reverse(isolation),
                     self.policy.store_bar(self.now, store.id).is_some(),
+                    self.controller.copies().timed_out(store.id) > 0,
                     fill(store, self.counts_ahead(store.id)),
                     store.id,
                 );

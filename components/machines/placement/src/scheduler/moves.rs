@@ -90,7 +90,9 @@ impl Judge<'_> {
         if self.context.controller.occupant(region.id()).is_some() {
             return Err(Reason::Occupied);
         }
-        if region.is_joint() || offer.kind == Kind::Replica && !self.is_sound(offer) {
+        // A new leader would begin the copy again.
+        let is_copied = self.context.controller.copies().has(region.id());
+        if is_copied || region.is_joint() || offer.kind == Kind::Replica && !self.is_sound(offer) {
             return Err(Reason::Unhealthy);
         }
         Ok(())

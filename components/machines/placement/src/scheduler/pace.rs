@@ -3,11 +3,10 @@
 use super::moves::{Kind, Offer};
 use super::status::Reason;
 use crate::checker::obstacle::Obstacle;
+use crate::operator::copies::MAX_COPIES;
 use crate::plan::candidates::Context;
 use crate::table::StoreState;
 
-/// Most copies that come to a store, and most that go from it, before the balancers wait.
-pub(super) const MAX_COPIES: u64 = 4;
 /// Limits are asked for a large region. So their answer is the same for all regions of a store.
 const LARGE_BYTES: u64 = u64::MAX;
 

@@ -2,12 +2,12 @@
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use types::{Instant, KeyRange, PeerId, RegionDescriptor, RegionId, Term};
+use types::{Instant, KeyRange, RegionDescriptor, RegionId, Term};
 
 use super::hot::HotRegions;
 use super::info::RegionInfo;
@@ -102,8 +102,6 @@ pub struct RegionTable {
     by_key: BTreeSet<ByStart>,
     by_store: StoreIndex,
     hot: HotRegions,
-    /// Since when learners have been pending without a break; only for regions that have such learners.
-    pending: BTreeMap<RegionId, Vec<(PeerId, Instant)>>,
     stale_routes: StaleRoutes,
     with_leader: usize,
     system: Option<RegionInfo>,
@@ -161,14 +159,12 @@ impl RegionTable {
         } else {
             self.replace(report, now)?
         };
-        self.note_pending(id, now);
         Ok(removed)
     }
 
     /// Removes a region without leaving a route for its keys.
     pub(crate) fn forget(&mut self, region: RegionId) {
         self.remove(region);
-        self.pending.remove(&region);
         self.hot.forget(region);
     }
 
@@ -219,18 +215,6 @@ impl RegionTable {
         let right = self.by_key.get(&range.end[..]).map(|right| &right.0.range.start);
         let start = left.filter(|key| **key == range.start).map_or_else(|| shareable(&range.start), Bytes::clone);
         KeyRange { start, end: right.map_or_else(|| shareable(&range.end), Bytes::clone) }
-    }
-
-    fn note_pending(&mut self, region: RegionId, now: Instant) {
-        let report = &self.record(region).report;
-        let since = |peer| (peer, self.pending_since(region, peer).unwrap_or(now));
-        let learners = report.learners().filter(|peer| report.is_pending(peer.id));
-        let pending: Vec<_> = learners.map(|peer| since(peer.id)).collect();
-        if pending.is_empty() {
-            self.pending.remove(&region);
-        } else {
-            self.pending.insert(region, pending);
-        }
     }
 
     fn insert(&mut self, info: RegionInfo) {
@@ -375,11 +359,6 @@ impl RegionTable {
     /// When a region was split last; at the earliest, when its first report came.
     pub(crate) fn last_split(&self, region: RegionId) -> Option<Instant> {
         self.region(region).filter(|info| info.heard.is_some()).map(|info| info.split)
-    }
-
-    /// Since when a learner has been pending without a break.
-    pub(crate) fn pending_since(&self, region: RegionId, peer: PeerId) -> Option<Instant> {
-        self.pending.get(&region)?.iter().find(|(pending, _)| *pending == peer).map(|(_, since)| *since)
     }
 
     /// All regions, ordered by id.

@@ -12,14 +12,15 @@ use std::collections::BTreeMap;
 use engine::HeartbeatAnswer;
 use observe::metrics::SnapshotPhase;
 use observe::metrics::store::StoreSize;
-use proto::coordinator::Merges;
+use proto::coordinator::snapshot_progress::Phase;
+use proto::coordinator::{self, Merges, SnapshotProgress};
 use proto::metapb::NodeState;
 use proto::pdpb::{ErrorType, PeerStat, StoreHeartbeatResponse, StoreStats};
 use region::RegionStatus;
 use slog::{Logger, debug, error, info, warn};
 use snapshot::{Direction, TransferStatus};
 use store::{DiskStatus, Served, StoreHandle, StoreState};
-use types::{Instant, RegionId};
+use types::{Instant, RegionId, StoreId};
 
 use super::flows::{Traffic, interval, queries};
 use super::links::Links;
@@ -334,7 +335,8 @@ impl StoreReports {
             deletes: sum(|traffic| traffic.served.deletes),
             range_deletes: sum(|traffic| traffic.served.range_deletes),
         };
-        let snapshots = Snapshots::count(&store.snapshots());
+        let transfers = store.snapshots();
+        let snapshots = Snapshots::count(&transfers);
         StoreStats {
             store_id: store.ident().store.0,
             instance: store.ident().instance.0,
@@ -346,6 +348,10 @@ impl StoreReports {
             sending_snap_count: snapshots.sending,
             receiving_snap_count: snapshots.receiving,
             applying_snap_count: snapshots.applying,
+            snapshots: Some(coordinator::Snapshots {
+                in_flight: transfers.iter().map(|transfer| progress(store.ident().store, transfer)).collect(),
+                received_bytes: env.store_metrics.snapshots.bytes[SnapshotPhase::Receive].get(),
+            }),
             start_time: self.config.started_unix_s as u32,
             // The store replays its logs: new work would wait for that.
             // Every coordinator keeps leaders away from a busy store.
@@ -438,6 +444,24 @@ fn busiest(mut passed: Vec<(RegionId, Traffic)>) -> Vec<PeerStat> {
         ..PeerStat::default()
     };
     passed.into_iter().take(MAX_PEER_STATS).map(stat).collect()
+}
+
+/// How far a snapshot of this store has come. The coordinator waits for a copy as long as it makes progress (B14).
+fn progress(own: StoreId, transfer: &TransferStatus) -> SnapshotProgress {
+    let to = if transfer.direction == Direction::Incoming { own } else { transfer.peer_store };
+    let phase = match transfer.phase {
+        SnapshotPhase::Build => Phase::Build,
+        SnapshotPhase::Send | SnapshotPhase::Receive => Phase::Transfer,
+        SnapshotPhase::Verify => Phase::Verify,
+        SnapshotPhase::Install => Phase::Install,
+    };
+    SnapshotProgress {
+        region_id: transfer.region.0,
+        to_store_id: to.0,
+        phase: phase.into(),
+        done_bytes: transfer.bytes_done,
+        total_bytes: transfer.bytes_total,
+    }
 }
 
 /// Snapshots in flight.
