@@ -341,6 +341,8 @@ scenes! {
     // Stores with equally slow disks take the leaders from each other (P12).
     all_disks_are_slow: 2;
     all_disks_are_slow_under_the_coordinator: 1;
+    // A copy times out while it makes progress, or under a new coordinator, and begins again for ever (B14).
+    a_repair_outlasts_its_timeouts: 1;
 
     // A hosted coordinator gives timestamps without a lease or a quorum (C5).
     // A put keeps the end of the old value (X2).

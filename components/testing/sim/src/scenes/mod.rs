@@ -41,6 +41,7 @@ mod resolving;
 mod rollbacks;
 mod sites;
 mod slow_disks;
+mod slow_snapshots;
 mod spans;
 mod stage;
 mod standbys;
@@ -260,6 +261,7 @@ pub const SCENES: &[Scene] = &[
     scene!(bad_tables::a_damaged_table_keeps_its_keys),
     scene!(slow_disks::all_disks_are_slow),
     scene!(slow_disks::all_disks_are_slow_under_the_coordinator by Init),
+    scene!(slow_snapshots::a_repair_outlasts_its_timeouts by Init),
     scene!(standbys::roles_switch_under_kills),
     scene!(standbys::a_drill_goes_back_at_once),
     scene!(standbys::a_fence_stops_all_writers),
