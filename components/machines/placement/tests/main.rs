@@ -11,5 +11,6 @@ mod merges;
 mod model;
 mod operators;
 mod repairs;
+mod replacements;
 mod spares;
 mod system;

@@ -101,7 +101,7 @@ impl Context<'_> {
     fn new_peer(self, region: &RegionReport, kept: &[StoreId], ids: PeerIds<'_>) -> Result<Peer, Verdict> {
         let unfit = |unfit: Unfit| Verdict::Waits(Obstacle::NoStore(unfit));
         let others: Vec<_> = kept.iter().filter_map(|store| self.cluster.store(*store)).collect();
-        let store = self.best_store(region, &others, |_| Ok(())).map_err(unfit)?.id;
+        let store = self.lasting_store(region, &others, |_| Ok(())).map_err(unfit)?.id;
         self.bring_peer(region, store, ids)
     }
 

@@ -35,7 +35,7 @@ pub(super) fn check(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_
     // At the isolation level, a store that fits may have to take the place of one certain replica.
     let mut nearest = Unfit::Absent;
     for peer in context.worst_first(&leaving) {
-        match context.best_store(region, &context.other_stores(region, peer.store_id), check) {
+        match context.lasting_store(region, &context.other_stores(region, peer.store_id), check) {
             Ok(to) => return context.move_peer(region, peer, to.id, "move-by-rule", Priority::Medium, ids),
             Err(unfit) => nearest = nearest.max(unfit),
         }

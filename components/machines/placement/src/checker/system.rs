@@ -31,7 +31,7 @@ pub(super) fn check(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_
 pub(super) fn keep_apart(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_>) -> Verdict {
     let is_reserved = |store| context.cluster.store(store).is_some_and(|store| context.policy.is_reserved(store));
     let Some(peer) = region.voters().find(|peer| is_reserved(peer.store_id)) else { return Verdict::Fine };
-    match context.best_store(region, &context.other_stores(region, peer.store_id), |_| Ok(())) {
+    match context.lasting_store(region, &context.other_stores(region, peer.store_id), |_| Ok(())) {
         Ok(to) => context.move_peer(region, peer, to.id, "move-from-coordinator-store", Priority::Medium, ids),
         Err(unfit) => Verdict::Waits(Obstacle::NoStore(unfit)),
     }

@@ -101,6 +101,8 @@ struct End {
     incoming: u64,
     /// The shares of the copies that it sends.
     outgoing: u64,
+    /// When the last copy to it began.
+    began: Option<Instant>,
     /// When copies to it timed out, the oldest first.
     timeouts: VecDeque<Instant>,
     /// The bytes of snapshots that it had received at a moment; `None` if it tells nothing of its snapshots.
@@ -129,8 +131,10 @@ impl Copies {
         let learners = || region.learners().filter(|peer| region.is_pending(peer.id)).chain(adding);
         self.retain(region.id(), |copy| learners().any(|peer| peer.id == copy.learner.id));
         for learner in learners() {
-            let copy =
-                self.copies.entry((region.id(), learner.store_id)).or_insert_with(|| RegionCopy::new(now, learner));
+            let copy = self.copies.entry((region.id(), learner.store_id)).or_insert_with(|| {
+                self.ends.entry(learner.store_id).or_default().began = Some(now);
+                RegionCopy::new(now, learner)
+            });
             copy.set_share(&mut self.ends, 0);
             copy.source = region.leader.store_id;
             copy.bytes = region.bytes();
@@ -216,6 +220,11 @@ impl Copies {
     /// Whether some bytes of a region have reached a new learner.
     pub(crate) fn has_moved_data(&self, region: RegionId) -> bool {
         self.of(region).any(|copy| copy.left_bytes() < copy.bytes)
+    }
+
+    /// When the last copy to a store began.
+    pub(crate) fn last_begun(&self, store: StoreId) -> Option<Instant> {
+        self.ends.get(&store)?.began
     }
 
     /// How many copies to a store have timed out lately.

@@ -56,6 +56,8 @@ pub enum Unfit {
     Copies,
     /// It got as many peers lately as it may.
     Limited,
+    /// It would pass the copy on to a better store, which is at a limit now (B15).
+    Detour,
 }
 
 impl Unfit {
@@ -76,6 +78,7 @@ impl Unfit {
             Self::PendingPeers => "too many of its peers have not caught up",
             Self::Copies => "it receives other copies first",
             Self::Limited => "it got many peers lately",
+            Self::Detour => "it would pass the copy on to a better store",
         }
     }
 
@@ -101,6 +104,7 @@ impl Unfit {
             }
             Self::Copies => "the other stores receive other copies first",
             Self::Limited => "the other stores got as many peers lately as schedule.store-limit allows",
+            Self::Detour => "the best store takes other copies first, as quickly as schedule.store-limit allows",
         }
     }
 

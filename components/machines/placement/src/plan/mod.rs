@@ -3,6 +3,7 @@
 //! Planning changes nothing. No plan goes through a membership without a quorum of healthy voters.
 
 pub(crate) mod candidates;
+mod patience;
 pub(crate) mod rules;
 pub(crate) mod score;
 mod space;

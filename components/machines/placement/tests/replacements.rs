@@ -1,0 +1,80 @@
+//! The data of a store that is replaced move once (B15).
+
+use placement::{DownPeer, Obstacle, PlacementConfig, Unfit};
+use types::StoreId;
+
+use crate::common::{Bench, region};
+
+const OLD: u64 = 6;
+const NEW: u64 = 7;
+
+/// Six stores have 48 replicas each, and a seventh is empty. A store gets 12 of these regions in a minute.
+fn bench() -> Bench {
+    let mut bench = Bench::new(PlacementConfig { store_limit: 3, ..PlacementConfig::default() }, NEW);
+    for id in 1..=96 {
+        bench.set(region(id, &[0, 1, 2].map(|next| (id + next) % 6 + 1)));
+    }
+    bench
+}
+
+/// Ten seconds pass, in which the regions do all that they are told.
+fn work(bench: &mut Bench) {
+    bench.hear_stores();
+    while let Some(region) = bench.placement.operators().map(|operator| operator.region()).min() {
+        bench.obey_all(region.0);
+    }
+}
+
+fn replicas(bench: &Bench, store: u64) -> u64 {
+    bench.placement.cluster().counts(StoreId(store)).regions
+}
+
+#[test]
+fn a_drain_waits_for_the_new_store() {
+    let mut bench = bench();
+    bench.leave(OLD, &[]);
+    work(&mut bench);
+    let drain = bench.placement.drain(bench.now, StoreId(OLD));
+    assert!(drain.waiting.keys().all(|obstacle| !obstacle.needs_people()), "{drain:?}");
+    assert_eq!(replicas(&bench, OLD) + replicas(&bench, NEW), 48);
+    (0..20).for_each(|_| work(&mut bench));
+    assert_eq!(replicas(&bench, OLD), 0);
+    assert!(replicas(&bench, NEW) >= 44, "{}", replicas(&bench, NEW));
+}
+
+#[test]
+fn a_replica_in_danger_goes_to_any_store() {
+    let dangers: [fn(&mut Bench); 3] = [
+        |bench| bench.placement.set_damaged(bench.now, StoreId(OLD), true),
+        |bench| bench.stores.get_mut(&StoreId(OLD)).unwrap().available_bytes = 0,
+        |bench| {
+            for id in 1..=96 {
+                let region = bench.region_mut(id);
+                let old = region.peer_on(StoreId(OLD)).filter(|peer| peer.id != region.leader.id);
+                region.down_peers = old.map(|peer| DownPeer { peer, down_seconds: 60 }).into_iter().collect();
+                bench.hear(id);
+            }
+        },
+    ];
+    for (at, danger) in dangers.into_iter().enumerate() {
+        let mut bench = bench();
+        danger(&mut bench);
+        bench.leave(OLD, &[]);
+        (0..2).for_each(|_| work(&mut bench));
+        let elsewhere = 48 - replicas(&bench, OLD) - replicas(&bench, NEW);
+        assert!(elsewhere >= 15, "danger {at}: {elsewhere}");
+    }
+}
+
+#[test]
+fn a_drain_does_not_wait_for_ever() {
+    let mut bench = bench();
+    bench.leave(OLD, &[]);
+    work(&mut bench);
+    bench.stores.get_mut(&StoreId(NEW)).unwrap().receiving_snapshots = 64;
+    (0..3).for_each(|_| work(&mut bench));
+    let waits = bench.placement.drain(bench.now, StoreId(OLD));
+    assert_eq!(waits.main_obstacle(), Some(Obstacle::NoStore(Unfit::Detour)));
+    (0..62).for_each(|_| work(&mut bench));
+    assert_eq!(replicas(&bench, OLD), 0);
+}
