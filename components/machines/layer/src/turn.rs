@@ -125,6 +125,8 @@ pub trait Caller {
     }
     /// See [`Turn::count_part`].
     fn count_part(&self, _rows: &dyn Fn() -> KeyRange) {}
+    /// See [`Turn::count_scan`].
+    fn count_scan(&self, _rows: &dyn Fn() -> KeyRange) {}
 }
 
 /// One evaluation's view of its region.
@@ -231,6 +233,12 @@ impl<'a> Turn<'a> {
     /// then does not count itself.
     pub fn count_part(&self, rows: &dyn Fn() -> KeyRange) {
         self.caller.count_part(rows);
+    }
+
+    /// Tells which rows a scan has read, for splits by load. Call it once, when the answer is complete. Otherwise the
+    /// scan counts at the start of its first range, which is wrong for a scan that goes backwards.
+    pub fn count_scan(&self, rows: &dyn Fn() -> KeyRange) {
+        self.caller.count_scan(rows);
     }
 
     /// Ends this request's wait.

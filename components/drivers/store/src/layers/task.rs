@@ -44,7 +44,7 @@ struct Task {
     needs_leader: bool,
     /// The latches that the request keeps while it waits.
     held: Option<(Claim, Ticket)>,
-    /// Whether the layer has counted the request's parts for the region's load.
+    /// Whether the layer has counted the request or its parts for the region's load.
     is_counted: Cell<bool>,
     /// `None` for the store's own work.
     _admission: Option<Admission>,
@@ -485,8 +485,8 @@ fn kind(claim: &Claim, has_written: bool) -> RequestKind {
     }
 }
 
-/// Where a request lies, for splits by load. Most scans end long before their range does, so a scan counts at its
-/// start.
+/// Where a request lies, for splits by load. Most scans end long before their range does. So a scan counts at its
+/// start, unless its layer tells which rows it has read.
 fn sample(claim: &Claim, tenure: &TenureState<Claiming>) -> KeyRange {
     let ends = match claim {
         Claim::Scan(ranges, _) => ranges.first().map(|range| (&range.start, &range.start)),
@@ -557,5 +557,13 @@ impl Caller for Slice<'_> {
     fn count_part(&self, rows: &dyn Fn() -> KeyRange) {
         self.is_counted.set(true);
         self.tenure.counters.note_read(Some(RequestKind::Put), rows, 0, 0);
+    }
+
+    fn count_scan(&self, rows: &dyn Fn() -> KeyRange) {
+        if !self.is_background {
+            self.is_counted.set(true);
+            let (keys, bytes) = self.answer.take();
+            self.tenure.counters.note_read(Some(RequestKind::Scan), rows, keys, bytes);
+        }
     }
 }

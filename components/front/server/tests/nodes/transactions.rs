@@ -135,3 +135,26 @@ fn stores_advance_the_safe_points_as_far_as_barriers_allow() {
         assert_eq!(client.snapshot(held).get("kiwi").await.unwrap().unwrap(), "old");
     });
 }
+
+#[test]
+fn pages_that_are_read_backwards_split_a_busy_table() {
+    let cluster = NodeCluster::with(|config| {
+        open(config);
+        config.raftstore.split_region_check_tick_interval_ms = 500;
+        (config.raftstore.split_qps_threshold, config.raftstore.split_detect_times) = (1, 1);
+    });
+    let (_, client) = connect(&cluster);
+    let key = |number: u32| format!("table/{number:03}");
+    let fill = move |txn: txn::Transaction| async move {
+        (0..200).for_each(|number| txn.put(key(number), "value"));
+        Ok::<_, txn::Error>(())
+    };
+    cluster.runtime.block_on(client.transact(fill)).unwrap();
+    let snapshot = client.snapshot(cluster.runtime.block_on(client.timestamp()).unwrap());
+    let region_of = |number| cluster.store(0).handle().region_at(&mvcc::key::encode(key(number).as_bytes()));
+    until("a split inside the table", || {
+        let page = |at: u32| snapshot.scan_back(KeyRange::new("table/", key(at * 37 % 200 + 1)), 3);
+        cluster.runtime.block_on(futures::future::try_join_all((0..200).map(page))).unwrap();
+        region_of(0).zip(region_of(199)).is_some_and(|(first, last)| first.descriptor.id != last.descriptor.id)
+    });
+}

@@ -10,7 +10,7 @@ use layer::{Access, Step};
 use proto::kvrpcpb::write_conflict::Reason;
 use proto::kvrpcpb::{KvPair, ScanRequest, ScanResponse};
 use proto::txn::{ValidateRequest, ValidateResponse};
-use types::{Timestamp, planted};
+use types::{KeyRange, Timestamp, planted, successor};
 
 use super::access::scan_range;
 use super::count::Count;
@@ -145,12 +145,27 @@ pub(super) fn scan(
         }
         *rest = chunk.rest;
     }
+    context.turn.count_scan(&|| rows_read(request, pairs));
     Ok(Step::Answer(ScanResponse {
         pairs: std::mem::take(pairs),
         skipped: (counted + progress.done as u64) as u32,
         is_full: (request.max_bytes > 0).then_some(progress.bytes >= max_bytes),
         ..ScanResponse::default()
     }))
+}
+
+/// Returns where the load of a scan lies: between its first and its last pair. A scan without a pair has read its whole
+/// range, and one that skips keys has read from where it began.
+fn rows_read(request: &ScanRequest, pairs: &[KvPair]) -> KeyRange {
+    let range = scan_range(request);
+    let keys = pairs.iter().filter(|pair| pair.error.is_none()).map(|pair| &pair.key);
+    let Some((lowest, highest)) = keys.clone().min().zip(keys.max()) else { return range };
+    let found = KeyRange { start: key::encode(lowest), end: successor(&key::encode(highest)) };
+    match request.skip {
+        0 => found,
+        _ if request.reverse => KeyRange { end: range.end, ..found },
+        _ => KeyRange { start: range.start, ..found },
+    }
 }
 
 fn pair(
