@@ -7,6 +7,7 @@
 #![allow(missing_docs, reason = "fields are named as in the answers")]
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use bytes::Bytes;
 use serde::de::Error;
@@ -185,6 +186,9 @@ pub struct StoreStatus {
     pub slow_score: u64,
     /// Whether placement gives it no new peer for lack of space.
     pub is_low_on_space: bool,
+    /// The copies of replicas to it, if some are under way or have timed out lately.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub copies: Option<Copies>,
     #[serde(skip_deserializing)]
     pub start_time: u32,
     #[serde(skip_deserializing)]
@@ -197,6 +201,18 @@ pub struct StoreStatus {
     pub region_score: f64,
     #[serde(skip_deserializing)]
     pub leader_score: f64,
+}
+
+/// How the copies of replicas to one store stand.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct Copies {
+    /// The ids of the regions that are being copied, each with about how many of its bytes have yet to come.
+    pub left_bytes: BTreeMap<u64, u64>,
+    /// The present rate of all snapshots to the store. A store of release 0.5 does not tell it.
+    pub bytes_per_second: Option<u64>,
+    /// How many copies have timed out in the last hour.
+    pub timed_out: u64,
 }
 
 impl StoreStatus {
@@ -699,13 +715,19 @@ impl RoundedBytes {
 }
 
 /// With four digits, as TiKV's tools read it.
-impl Serialize for RoundedBytes {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+impl fmt::Display for RoundedBytes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let power = self.0.max(1).ilog(1024);
         let amount = self.0 as f64 / 1024_f64.powi(power as i32);
         let scale = 10_f64.powi(3 - amount.max(1.0).log10() as i32);
         // What a float shows by itself has no zeros behind it.
-        serializer.collect_str(&format_args!("{}{}", (amount * scale).round() / scale, UNITS[power as usize]))
+        write!(f, "{}{}", (amount * scale).round() / scale, UNITS[power as usize])
+    }
+}
+
+impl Serialize for RoundedBytes {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
     }
 }
 

@@ -6,6 +6,7 @@ mod balance;
 mod clients;
 mod collection;
 mod coordinator;
+mod copies;
 mod damage;
 mod expiry;
 mod growth;

@@ -28,7 +28,7 @@ impl Placement {
                 self.starts_of_others(now, store)
             }
             Obstacle::NoStore(_) if obstacle.needs_people() => vec![self.addition_like(store)],
-            _ => vec![Remedy::wait_for_copies(self.cluster().peers(store))],
+            _ => vec![self.wait_for_drain(now, store)],
         };
         if remedies.is_empty() {
             remedies.push(Remedy::inspect("docs/alerts.md#repairs-cannot-proceed"));
@@ -41,8 +41,16 @@ impl Placement {
         let drain = self.drain(now, store);
         match drain.main_obstacle().filter(|_| drain.is_stalled()) {
             Some(obstacle) => self.remedies(now, store, obstacle),
-            None => vec![Remedy::wait_for_copies(drain.regions)],
+            None => vec![self.wait_for_drain(now, store)],
         }
+    }
+
+    /// A wait for the replicas that leave a store. Each adds one MiB, so that the number also falls with an empty region.
+    fn wait_for_drain(&self, now: Instant, store: StoreId) -> Remedy {
+        let cluster = self.cluster();
+        let leaves = |region| cluster.region(region).is_some_and(|region| region.peer_on(store).is_some());
+        let moved = self.context(now).controller.copies().moved_bytes(leaves);
+        Remedy::wait_for_copied_mib((cluster.counts(store).bytes.saturating_sub(moved) >> 20) + cluster.peers(store))
     }
 
     /// A start for each store that is not heard of, except for `store`.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use placement::{
     CopyPhase, CopyPosition, Ending, Obstacle, Placement, PlacementConfig, RegionReport, SnapshotReport, Unfit,
 };
-use types::{Peer, PeerRole, RegionId, StoreId};
+use types::{Peer, PeerRole, RegionId, Remedy, StoreId};
 
 use crate::common::{Bench, line, region};
 
@@ -95,6 +95,8 @@ fn a_copy_times_out_only_without_progress_of_its_own() {
     let copies = bench.placement.copies_to(bench.now, StoreId(4));
     assert_eq!(copies.left_bytes[&RegionId(1)], 56 * MIB);
     assert_eq!((copies.bytes_per_second, copies.timed_out), (Some(MIB / 10), 1));
+    let wait = Remedy::wait_for_copied_mib(56 + 256 + 2);
+    assert_eq!(bench.placement.drain_remedies(bench.now, StoreId(3)), [wait]);
 
     (0..62).for_each(|_| receive(&mut bench, &[1], 200 * MIB));
     assert!(timeouts(&bench).contains(&1), "the same position again is no progress");

@@ -96,6 +96,11 @@ impl Remedy {
         Self::wait("the copies of replicas", left, Self::COPY_TIME)
     }
 
+    /// A wait for copies of replicas, by the MiB that have yet to travel. This number falls during one long copy too.
+    pub fn wait_for_copied_mib(left: u64) -> Self {
+        Self::wait("the copies of replicas, counted in MiB", left, Self::COPY_TIME)
+    }
+
     /// A page of the documentation.
     pub fn inspect(page: &str) -> Self {
         Self::Inspect { page: page.to_owned() }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use types::Remedy;
 
 use super::steps::Places;
-use super::{Kind, Problem, agree, capital, count, name};
+use super::{Kind, Problem, agree, capital, copies, count, name};
 use crate::answers::Region;
 use crate::isolation::{Locations, voters};
 use crate::poll::Poll;
@@ -27,7 +27,9 @@ pub(super) fn find(poll: &Poll, summary: &RegionSummary) -> Vec<Problem> {
             capital(&name("region", &regions)),
             agree(&regions, "has", "have")
         );
-        let step = apart(&locations, &places, zone, &Vec::from_iter(voters(first)), regions.len());
+        let moving = poll.regions.iter().filter(|region| regions.contains(&region.id));
+        let left_mib = moving.map(|region| copies::left_mib(poll, region, 1)).sum();
+        let step = apart(&locations, &places, zone, &Vec::from_iter(voters(first)), left_mib);
         problems.push(Problem::new(Kind::NotIsolated, text, step).of_regions(&regions));
     };
     let level = &poll.settings.isolation_level;
@@ -49,15 +51,15 @@ pub(super) fn find(poll: &Poll, summary: &RegionSummary) -> Vec<Problem> {
     problems
 }
 
-/// The step that takes a voter into an emptier zone: the wait for `moves` moves, or a new server there. `None` if no
+/// The step that takes a voter into an emptier zone: the wait for copies of `left_mib`, or a new server there. `None` if no
 /// such zone is known. `key` is the label of zones.
-fn apart(locations: &Locations<'_>, places: &Places<'_>, key: &str, voters: &[u64], moves: usize) -> Option<Remedy> {
+fn apart(locations: &Locations<'_>, places: &Places<'_>, key: &str, voters: &[u64], left_mib: u64) -> Option<Remedy> {
     let mut zones = locations.zones_by_voters(voters);
     let most = zones.last()?.0;
     zones.retain(|(voters, _)| voters + 1 < most);
     let is_emptier = |zone: &String| zones.iter().any(|(_, emptier)| emptier == zone);
     if places.spares(voters).any(|store| locations.zone(store.store.id).is_some_and(is_emptier)) {
-        return Some(Remedy::wait_for_copies(moves as u64));
+        return Some(Remedy::wait_for_copied_mib(left_mib));
     }
     zones.into_iter().next().map(|(_, zone)| Remedy::AddServer { labels: [(key.to_owned(), zone)].into() })
 }

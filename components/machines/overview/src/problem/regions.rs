@@ -6,7 +6,7 @@ use types::range::HexKey;
 use types::{Remedy, StoreId};
 
 use super::steps::{self, Places};
-use super::{Kind, Problem, agree, capital, name, silence};
+use super::{Kind, Problem, agree, capital, copies, name, silence};
 use crate::answers::{Peer, Region, Store};
 use crate::condition::RegionCondition;
 use crate::isolation::voters;
@@ -133,7 +133,8 @@ fn short_of_replicas(poll: &Poll, summary: &RegionSummary) -> Option<Problem> {
             format!(" A new replica needs a store whose label {level:?} differs from those of the other replicas.")
         }
     };
-    let rest = || format!("{} a replica: {why}.{level}", agree(&summary.short, "lacks", "lack"));
+    let copies = copies::sentences(poll);
+    let rest = || format!("{} a replica: {why}.{level}{copies}", agree(&summary.short, "lacks", "lack"));
     let mut steps = steps::reach(poll, |store| stores.contains(&store.0));
     steps.extend(new_replicas(poll, short));
     Some(of_regions(Kind::ReplicasMissing, &summary.short, steps, rest)?.of_stores(&stores))
@@ -153,9 +154,9 @@ fn new_replicas<'a>(poll: &Poll, short: impl Iterator<Item = &'a Region>) -> Opt
         poll.stores.iter().filter(may_return).any(|store| lacks(region, store.store.id))
     };
     let places = Places::of(poll);
-    let mut copies = 0;
+    let mut left_mib = 0;
     for region in short {
-        if !places.has_store_for(region, lacks) {
+        if !copies::is_under_way(poll, region) && !places.has_store_for(region, lacks) {
             // A broken link needs no new server.
             let is_cut = |peer: &Peer| poll.probes.answers.contains_key(&StoreId(peer.store_id));
             if !region.peers.iter().any(|peer| lacks(region, peer.store_id) && is_cut(peer)) {
@@ -164,10 +165,10 @@ fn new_replicas<'a>(poll: &Poll, short: impl Iterator<Item = &'a Region>) -> Opt
         } else if !is_awaited(region) {
             let working = voters(region).filter(|store| !lacks(region, *store)).count();
             let wanted = poll.rule_of(region).map(|rule| rule.replicas).or(poll.settings.replicas);
-            copies += wanted.unwrap_or(0).saturating_sub(working).max(1) as u64;
+            left_mib += copies::left_mib(poll, region, wanted.unwrap_or(0).saturating_sub(working).max(1));
         }
     }
-    (copies > 0 && poll.settings.halted_by.is_none()).then(|| Remedy::wait_for_copies(copies))
+    (left_mib > 0 && poll.settings.halted_by.is_none()).then(|| Remedy::wait_for_copied_mib(left_mib))
 }
 
 /// One problem for all members on a store that have the same problem.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use types::Remedy;
 
-use super::{Kind, Problem, agree, capital, name, steps};
+use super::{Kind, Problem, agree, capital, copies, name, steps};
 use crate::findings::obstacle;
 use crate::poll::{PendingFinding, Poll};
 
@@ -33,8 +33,9 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
         let operators = agree(&still, "operator", "operators");
         let are = agree(&still, "is", "are");
         let text = format!(
-            "The {operators} of {} {are} stuck: `raftyard ctl operator show {first}` shows the step.",
-            name("region", &still)
+            "The {operators} of {} {are} stuck: `raftyard ctl operator show {first}` shows the step.{}",
+            name("region", &still),
+            copies::sentences(poll)
         );
         problems.push(Problem::new(Kind::RepairsStalled, text, steps::reach_all(poll)).of_regions(&still));
     }

@@ -358,6 +358,24 @@ fn members_on_a_store_that_was_given_up_are_missing() {
 }
 
 #[test]
+fn a_slow_repair_names_its_rate_and_timeouts_and_asks_for_no_server() {
+    let mut poll = proven();
+    poll.regions.truncate(1);
+    poll.regions[0].approximate_size = 256;
+    poll.regions[0].peers[2].role_name = "Learner".to_owned();
+    for left_mib in [200_u64, 199] {
+        let copies = json!({ "left_bytes": { "7": left_mib << 20 }, "bytes_per_second": 3 << 19, "timed_out": 2 });
+        poll.stores[2].status.copies = serde_json::from_value(copies).unwrap();
+        poll.stores[2].status.is_low_on_space = true;
+        let problems = lasting(&poll).problems;
+        let problem = problems.iter().find(|problem| problem.kind == Kind::ReplicasMissing).unwrap();
+        assert!(problem.text.contains("One copy is under way at 1.5MiB a second"), "{}", problem.text);
+        assert!(problem.text.contains("2 copies have timed out"), "{}", problem.text);
+        assert_eq!(problem.remedies, [types::Remedy::wait_for_copied_mib(left_mib + 1)]);
+    }
+}
+
+#[test]
 fn a_region_with_too_few_voters_lacks_a_replica() {
     let mut poll = proven();
     poll.regions[1].peers[0].role_name = "Learner".to_owned();

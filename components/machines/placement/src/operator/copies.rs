@@ -222,6 +222,12 @@ impl Copies {
         self.of(region).any(|copy| copy.left_bytes() < copy.bytes)
     }
 
+    /// How many bytes of these regions have reached their new learners.
+    pub(crate) fn moved_bytes(&self, is_meant: impl Fn(RegionId) -> bool) -> u64 {
+        let copies = self.copies.iter().filter(|((region, _), _)| is_meant(*region));
+        copies.map(|(_, copy)| copy.bytes - copy.left_bytes()).sum()
+    }
+
     /// When the last copy to a store began.
     pub(crate) fn last_begun(&self, store: StoreId) -> Option<Instant> {
         self.ends.get(&store)?.began

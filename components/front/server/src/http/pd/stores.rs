@@ -1,13 +1,16 @@
 //! Stores over HTTP.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use metadata::{Change, CoordinatorError, RepairStatus, StoreHealth, StoreView, View};
-use overview::answers::{DrainWait, Draining, Label, Repair, RoundedBytes, Store, StoreIdentity, StoreStatus, Stores};
-use placement::{Drain, Obstacle};
+use overview::answers::{
+    Copies, DrainWait, Draining, Label, Repair, RoundedBytes, Store, StoreIdentity, StoreStatus, Stores,
+};
+use placement::{Drain, Obstacle, StoreCopies};
 use serde_json::json;
 use services::pd::bridge::Bridge;
 use slog::{info, warn};
@@ -162,6 +165,7 @@ fn shown(view: &View<'_>, store: &StoreView<'_>) -> Store {
             is_busy: stats.is_busy,
             slow_score: stats.slow_score,
             is_low_on_space: view.placement().is_low_on_space(description.id),
+            copies: copies(view.placement().copies_to(view.now(), description.id)),
             start_time: stats.start_time,
             load_score: scores.load,
             region_score: scores.fill,
@@ -172,6 +176,11 @@ fn shown(view: &View<'_>, store: &StoreView<'_>) -> Store {
         repair: view.repair(description.id).map(repair),
         is_silent: false,
     }
+}
+
+fn copies(StoreCopies { left_bytes, bytes_per_second, timed_out }: StoreCopies) -> Option<Copies> {
+    let left_bytes: BTreeMap<u64, u64> = left_bytes.into_iter().map(|(region, bytes)| (region.0, bytes)).collect();
+    (!left_bytes.is_empty() || timed_out > 0).then_some(Copies { left_bytes, bytes_per_second, timed_out })
 }
 
 fn repair(RepairStatus { damage, state, detail, finding, remedies }: RepairStatus) -> Repair {

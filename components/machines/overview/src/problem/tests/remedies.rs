@@ -170,7 +170,7 @@ fn an_emptied_disk_leads_to_the_removal_of_its_old_store() {
     assert_eq!(remedies(&poll, Kind::StoreSilent), json!([if_lost("store remove 3 --lost")]));
     assert!(find(&poll).iter().all(|problem| !problem.remedies.contains(&Remedy::start(StoreId(3)))));
     give_up_third(&mut poll);
-    assert_eq!(remedies(&poll, Kind::ReplicasMissing), json!([Remedy::wait_for_copies(2)]));
+    assert_eq!(remedies(&poll, Kind::ReplicasMissing), json!([Remedy::wait_for_copied_mib(2)]));
 }
 
 #[test]
