@@ -307,6 +307,9 @@ impl Placement {
     /// A store belongs to the cluster, with these labels; perhaps it was told to leave.
     pub fn set_store(&mut self, now: Instant, store: StoreId, labels: &BTreeMap<String, String>, is_leaving: bool) {
         let known = self.cluster.store(store);
+        if known.is_none() {
+            self.controller.add_store(now, store);
+        }
         let begins_to_leave = is_leaving && known.is_none_or(|known| !known.is_leaving);
         let (heard, load) = known.map_or((self.since, None), |known| (known.heard, known.load));
         let mut state = StoreState::new(store, labels.clone(), &self.config.location_labels, heard);

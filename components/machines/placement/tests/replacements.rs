@@ -43,6 +43,16 @@ fn a_drain_waits_for_the_new_store() {
 }
 
 #[test]
+fn a_drain_waits_for_a_new_store_that_still_starts() {
+    let mut bench = bench();
+    bench.stores.get_mut(&StoreId(NEW)).unwrap().is_busy = true;
+    bench.hear_stores();
+    bench.leave(OLD, &[]);
+    work(&mut bench);
+    assert_eq!(replicas(&bench, OLD), 48);
+}
+
+#[test]
 fn a_replica_in_danger_goes_to_any_store() {
     let dangers: [fn(&mut Bench); 3] = [
         |bench| bench.placement.set_damaged(bench.now, StoreId(OLD), true),

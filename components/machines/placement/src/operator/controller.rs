@@ -408,6 +408,10 @@ impl Controller {
         regions
     }
 
+    pub(crate) fn add_store(&mut self, now: Instant, store: StoreId) {
+        self.copies.add_store(now, store);
+    }
+
     pub(crate) fn forget_store(&mut self, store: StoreId) {
         self.limits.forget(store);
         self.recent.forget_store(store);

@@ -101,7 +101,7 @@ struct End {
     incoming: u64,
     /// The shares of the copies that it sends.
     outgoing: u64,
-    /// When the last copy to it began.
+    /// When the last copy to it began; at the earliest, when it became known.
     began: Option<Instant>,
     /// When copies to it timed out, the oldest first.
     timeouts: VecDeque<Instant>,
@@ -120,6 +120,10 @@ pub(crate) struct Copies {
 
 /// Changes.
 impl Copies {
+    pub(super) fn add_store(&mut self, now: Instant, store: StoreId) {
+        self.ends.entry(store).or_default().began = Some(now);
+    }
+
     /// Takes what a region reports. `adding` is the learner of its operator's present step.
     pub(super) fn follow(
         &mut self,
@@ -228,7 +232,7 @@ impl Copies {
         copies.map(|(_, copy)| copy.bytes - copy.left_bytes()).sum()
     }
 
-    /// When the last copy to a store began.
+    /// When the last copy to a store began; at the earliest, when the store became known.
     pub(crate) fn last_begun(&self, store: StoreId) -> Option<Instant> {
         self.ends.get(&store)?.began
     }

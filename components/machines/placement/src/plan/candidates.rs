@@ -56,7 +56,7 @@ pub enum Unfit {
     Copies,
     /// It got as many peers lately as it may.
     Limited,
-    /// It would pass the copy on to a better store, which is at a limit now (B15).
+    /// It would pass the copy on to a better store, which is unfit only for the moment (B15).
     Detour,
 }
 

@@ -3,9 +3,8 @@
 //! For example, a new store replaces an old one. The new store is soon at its limit, while the other stores could take
 //! a copy at once. But the balancer would then move as much data from them to the new store.
 
-use crate::config::PlacementConfig;
 use crate::plan::candidates::{Context, Unfit};
-use crate::plan::score::{fill, isolation};
+use crate::plan::score::{fill, is_isolated, isolation};
 use crate::table::{RegionReport, StoreCounts, StoreState};
 
 /// A store is much emptier if its fill with the region stays below so many percent of the other store's. The balancer
@@ -16,7 +15,7 @@ impl<'a> Context<'a> {
     /// Like [`best_store`](Self::best_store), but takes no store that would only pass the copy on.
     ///
     /// # Errors
-    /// Also `Detour`, while the copy waits for a better store that is at a limit.
+    /// Also `Detour`, while the copy waits for a better store.
     pub(crate) fn lasting_store(
         &self,
         region: &RegionReport,
@@ -27,28 +26,47 @@ impl<'a> Context<'a> {
         if !self.can_wait(region) {
             return Ok(open);
         }
-        let config =
-            PlacementConfig { low_space_percent: self.config.low_space_percent, ..self.config.without_limits() };
-        let best = Context { config: &config, ..*self }.best_store(region, others, &check)?;
-        let is_worth_waiting = self.takes_copies(best) && self.is_much_better(region, others, best, open);
-        if is_worth_waiting { Err(Unfit::Detour) } else { Ok(open) }
+        let is_awaited = |store: &StoreState| {
+            region.peer_on(store.id).is_none()
+                && self.is_much_better(region, others, store, open)
+                && is_isolated(
+                    &self.config.location_labels,
+                    &self.config.isolation_level,
+                    store,
+                    others.iter().copied(),
+                )
+                && check(store).is_ok()
+                && self.will_soon_take(region, store)
+        };
+        if self.cluster.stores().any(is_awaited) { Err(Unfit::Detour) } else { Ok(open) }
     }
 
-    /// Whether a region has all its voters, and none of them is in danger.
+    /// Whether a region has all its voters, and none of them is in danger. A pending voter is no sign of danger: each
+    /// new leader reports its members so.
     fn can_wait(&self, region: &RegionReport) -> bool {
         let is_sound = |store: &StoreState| {
-            !self.policy.damaged.contains(&store.id) && !store.is_low_on_space(self.config.low_space_percent)
+            store.is_connected(self.now)
+                && !self.policy.damaged.contains(&store.id)
+                && !store.is_low_on_space(self.config.low_space_percent)
         };
-        region.voters().count() >= self.replicas(&region.descriptor.range)
-            && region
-                .voters()
-                .all(|peer| self.is_healthy(region, peer) && self.cluster.store(peer.store_id).is_some_and(is_sound))
+        !self.is_urgent(region)
+            && region.down_peers.is_empty()
+            && region.voters().count() >= self.replicas(&region.descriptor.range)
+            && region.stores().all(|store| self.cluster.store(store).is_some_and(is_sound))
     }
 
-    /// Whether a store has begun a copy lately. This bounds the wait.
-    fn takes_copies(&self, store: &StoreState) -> bool {
-        let began = self.controller.copies().last_begun(store.id);
-        began.is_some_and(|began| self.now.since(began) <= self.config.slow_step_timeout)
+    /// Whether a store is unfit only for the moment: it is at a limit, or it has just started. It must have joined or
+    /// begun a copy lately, which bounds the wait.
+    fn will_soon_take(&self, region: &RegionReport, store: &StoreState) -> bool {
+        let copies = self.controller.copies();
+        let passes = |unfit: Unfit| match unfit {
+            Unfit::Disconnected => store.load.is_none(),
+            Unfit::Stopping | Unfit::FillsUp => false,
+            _ => unfit.passes_soon(),
+        };
+        self.check_candidate(region, store).is_err_and(passes)
+            && copies.timed_out(store.id) == 0
+            && copies.last_begun(store.id).is_some_and(|began| self.now.since(began) <= self.config.slow_step_timeout)
     }
 
     /// Whether a checker or the balancer would move a replica from `open` to `best`.
@@ -62,7 +80,9 @@ impl<'a> Context<'a> {
         let isolation = |store| isolation(&self.config.location_labels, store, others.iter().copied());
         let counts = self.counts_ahead(best.id);
         let with_region = StoreCounts { regions: counts.regions + 1, bytes: counts.bytes + region.bytes(), ..counts };
-        isolation(best) > isolation(open)
-            || fill(best, with_region) * 100 < fill(open, self.counts_ahead(open.id)) * MUCH_EMPTIER_PERCENT
+        let is_emptier = fill(best, with_region) * 100 < fill(open, self.counts_ahead(open.id)) * MUCH_EMPTIER_PERCENT;
+        let fits_leader = self.fits_leader(region);
+        let leads = |store| fits_leader(store) || others.iter().any(|other| fits_leader(other));
+        (leads(best), isolation(best), is_emptier) > (leads(open), isolation(open), false)
     }
 }
