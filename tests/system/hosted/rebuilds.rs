@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
+use crate::support::preload::Preload;
 use crate::support::wait::until;
 use crate::support::{Cluster, ClusterShape, http, run};
 
@@ -61,6 +62,21 @@ async fn end_whole(cluster: &mut Cluster, old: u64) -> u64 {
     new
 }
 
+/// Waits until a server could ask for its rebuild without its engines.
+async fn await_level(dir: &Path) {
+    until("the store has the level", async || {
+        let role = fs::read_to_string(dir.join("ROLE")).unwrap();
+        role.contains("level").then_some(()).ok_or(role)
+    })
+    .await;
+}
+
+/// The files of the log engine's WAL.
+fn wal(dir: &Path) -> Vec<PathBuf> {
+    let files = fs::read_dir(dir.join("log")).unwrap().map(|file| file.unwrap().path());
+    files.filter(|path| path.extension().is_some_and(|ending| ending == "log")).collect()
+}
+
 fn manifest(engine: &Path) -> PathBuf {
     engine.join(fs::read_to_string(engine.join("CURRENT")).unwrap().trim())
 }
@@ -72,7 +88,9 @@ fn a_running_server_rebuilds_its_store_and_the_second_time_waits_for_an_order() 
         let old = cluster.store_id(2).await;
         let dir = cluster.stores[2].data_dir.clone();
         cluster.stores[2].stop_in_order().await;
+        // The files are whole, so only the third mark leads to a rebuild.
         fs::write(dir.join("DAMAGED"), "unreadable\n12.sst\n").unwrap();
+        fs::write(dir.join("HEALED"), "2\n").unwrap();
         cluster.stores[2].start();
         let new = end_whole(&mut cluster, old).await;
         assert!(cluster.stores[2].ended().is_none(), "one process has done it all");
@@ -95,11 +113,7 @@ fn a_store_that_does_not_open_is_rebuilt_by_its_next_starts() {
         let mut cluster = start().await;
         let old = cluster.store_id(2).await;
         let dir = cluster.stores[2].data_dir.clone();
-        until("the store has the level", async || {
-            let role = fs::read_to_string(dir.join("ROLE")).unwrap();
-            role.contains("level").then_some(()).ok_or(role)
-        })
-        .await;
+        await_level(&dir).await;
         cluster.stores[2].stop_in_order().await;
         let file = manifest(&dir.join("log"));
         let mut bytes = fs::read(&file).unwrap();
@@ -123,5 +137,68 @@ fn a_store_that_does_not_open_is_rebuilt_by_its_next_starts() {
         cluster.stores[2].start();
         cluster.ctl(&["config", "set", "replica-schedule-limit", "64"]).unwrap();
         end_whole(&mut cluster, old).await;
+    });
+}
+
+#[test]
+fn a_store_with_a_bad_sector_in_its_wal_waits_for_the_file_or_for_an_order() {
+    run(async {
+        let mut cluster = start().await;
+        let old = cluster.store_id(2).await;
+        let dir = cluster.stores[2].data_dir.clone();
+        await_level(&dir).await;
+        let library = Preload::compile("support/bad_file.c");
+        let link = library.file("bad");
+        let mut server = cluster.stores.pop().unwrap();
+        server.kill();
+        cluster.stores.push(library.load_into(server).variable("BAD_FILE", link.to_str().unwrap()));
+        let spoil = async |cluster: &mut Cluster| {
+            std::os::unix::fs::symlink(&wal(&dir)[0], &link).unwrap();
+            cluster.stores[2].start();
+            let ended = cluster.stores[2].end().await;
+            assert!(ended.status.code() == Some(1) && ended.log.contains("Input/output error"), "{}", ended.log);
+            cluster.stores[2].start();
+            assert_eq!(reach(cluster, "suspected", "").await, old);
+            assert!(!dir.join("DAMAGED").exists());
+        };
+
+        spoil(&mut cluster).await;
+        fs::remove_file(&link).unwrap();
+        let note = dir.join("READ_ERROR");
+        until("the store opens", async || (!note.exists()).then_some(()).ok_or("the note stays".to_owned())).await;
+        assert_eq!(cluster.store_id(2).await, old);
+
+        cluster.stores[2].kill();
+        spoil(&mut cluster).await;
+        until("the order is taken", async || cluster.ctl(&["store", "rebuild", &old.to_string()])).await;
+        reach(&cluster, "rebuilt", &format!("store {old} ")).await;
+        assert!(!note.exists(), "the note belongs to the old store");
+    });
+}
+
+#[test]
+fn a_cluster_that_has_started_without_its_wal_heals_when_the_files_are_back() {
+    run(async {
+        let mut cluster = start().await;
+        for server in &cluster.stores {
+            await_level(&server.data_dir).await;
+        }
+        cluster.stores.iter_mut().for_each(|server| server.kill());
+        for server in &mut cluster.stores {
+            let files = wal(&server.data_dir);
+            files.iter().for_each(|file| fs::rename(file, file.with_extension("away")).unwrap());
+            server.start();
+            let ended = server.end().await;
+            assert!(server.data_dir.join("DAMAGED").exists(), "{}", ended.log);
+            files.iter().for_each(|file| fs::rename(file.with_extension("away"), file).unwrap());
+        }
+
+        cluster.stores.iter_mut().for_each(|server| server.start());
+        cluster.healthy().await;
+        for server in &cluster.stores {
+            until("the store compacts", async || cluster.ctl(&["compact", &server.address])).await;
+            assert!(!server.data_dir.join("DAMAGED").exists() && !server.data_dir.join("damaged").exists());
+        }
+        assert!(stores(&cluster).await.unwrap().iter().all(|store| store["repair"].is_null()));
     });
 }

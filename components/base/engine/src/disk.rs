@@ -69,13 +69,50 @@ pub trait Disk: Send + Sync + 'static {
         None
     }
 
-    /// Records damage durably, unless the disk has a record of this kind or a worse one. Only a rebuild or a person
-    /// removes the record.
+    /// Records damage durably, unless the disk has a record of this kind or a worse one.
     ///
     /// # Errors
     /// The file system's.
     fn mark_damaged(&self, _damage: &Damage) -> io::Result<()> {
         Ok(())
+    }
+
+    /// Removes a record of the kind `unreadable`, and counts that durably first. Any other record stays (H2).
+    ///
+    /// # Errors
+    /// The file system's.
+    fn heal(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// How often [`heal`](Self::heal) has removed a record.
+    fn healings(&self) -> u32 {
+        0
+    }
+
+    /// The error of a read that has failed with EIO, while its file has not been read since (H2).
+    fn failed_read(&self) -> Option<String> {
+        None
+    }
+
+    /// Notes that error durably, or removes the note.
+    ///
+    /// # Errors
+    /// The file system's.
+    fn set_failed_read(&self, _cause: Option<&str>) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Whether the engines must open without compactions. RocksDB begins to compact while it opens, and would meet a
+    /// bad file at each start (H2).
+    fn holds_compactions(&self) -> bool {
+        self.damage().is_some() || self.failed_read().is_some()
+    }
+
+    /// Whether the disk works apart from the file that the error `cause` names: it must write and sync, and read other
+    /// files past the kernel's cache (H2).
+    fn probe(&self, _cause: &str) -> bool {
+        false
     }
 
     /// The name of the last file that the scrub has read; empty between two passes (H6).

@@ -9,6 +9,12 @@ use types::codec::DecodeError;
 /// What an engine returns.
 pub type Result<T> = std::result::Result<T, EngineError>;
 
+/// The texts of EIO in glibc and in musl. RocksDB passes on no error number.
+const EIO: [&str; 2] = ["Input/output error", "I/O error"];
+
+/// How RocksDB names the calls with which it reads a file.
+const READS: [&str; 4] = ["While pread", "While reading file", "for random read", "for sequentially reading"];
+
 /// Why an engine could not do what it was asked.
 #[derive(Debug, thiserror::Error)]
 pub enum EngineError {
@@ -96,6 +102,15 @@ impl EngineError {
         matches!(self, Self::Corruption { cause, .. } | Self::Poisoned { cause, .. } if cause.starts_with("Corruption:"))
     }
 
+    /// Whether the disk has failed the read of a file with EIO, as it does at a bad sector (H2). A failed write or sync
+    /// does not count, and neither does a lack of file descriptors.
+    pub fn is_failed_read(&self) -> bool {
+        let (Self::Io { cause, .. } | Self::Poisoned { cause, .. }) = self else { return false };
+        let has_any = |words: &[&str]| words.iter().any(|words| cause.contains(words));
+        // The failed read of a compaction comes back as the error of a later write. Only RocksDB's words tell that.
+        has_any(&EIO) && (matches!(self, Self::Io { operation: "read", .. }) || has_any(&READS))
+    }
+
     /// The words of the operating system or of RocksDB, without our advice.
     pub fn cause(&self) -> String {
         match self {
@@ -120,5 +135,24 @@ impl EngineError {
             Self::Busy { .. } => "RY-ENGINE-008",
             Self::Unfinished => "RY-ENGINE-009",
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_eio_of_a_read_is_a_failed_read() {
+        for (operation, cause, is_failed_read) in [
+            ("read", "state/000012.blob: Input/output error (os error 5)", true),
+            ("write", "IO error: While pread offset 9 len 4096: state/000012.sst: Input/output error", true),
+            ("read", "IO error: While open a file for random read: state/000012.sst: Too many open files", false),
+            ("write", "IO error: While fdatasync: log/000004.log: Input/output error", false),
+            ("flush", "IO error: While appending to file: state/000013.sst: Input/output error", false),
+        ] {
+            let error = EngineError::Io { engine: "state", operation, cause: cause.to_owned() };
+            assert_eq!(error.is_failed_read(), is_failed_read, "{error}");
+        }
     }
 }

@@ -35,7 +35,7 @@ pub mod split;
 pub mod state;
 
 pub use change::{Change, ChangeKind, Child, HashTask};
-pub use damage::{Damage, DamageKind};
+pub use damage::{Awaits, Damage, DamageKind, MAX_HEALINGS, SectorWatch, Suspicion};
 pub use data_files::{DataFile, DataFiles};
 pub use disk::{Disk, DiskSpace, DiskUsage, Reserve};
 pub use error::{EngineError, Result};

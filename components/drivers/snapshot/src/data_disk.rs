@@ -5,13 +5,14 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use engine::{Damage, Disk, DiskSpace};
+use engine::{Damage, DamageKind, Disk, DiskSpace};
 use rustix::fs::{FallocateFlags, StatVfs, fallocate, statvfs};
 use rustix::io::Errno;
 use types::{PeerId, RegionId};
 
 use crate::directory::failed;
 use crate::files::Result;
+use crate::probe;
 
 /// The reserve: a file of so many bytes that were never written.
 const NAME: &str = "RESERVE";
@@ -21,6 +22,12 @@ const BANNED: &str = "BANNED";
 
 /// The record of lasting damage (H2, H3).
 const DAMAGED: &str = "DAMAGED";
+
+/// How often a scrub has removed the file `DAMAGED` (H2).
+const HEALED: &str = "HEALED";
+
+/// The error of a read that has failed with EIO (H2).
+const READ_ERROR: &str = "READ_ERROR";
 
 /// The place at which the scrub goes on after a restart (H6).
 const SCRUB: &str = "SCRUB";
@@ -43,6 +50,24 @@ impl DataDisk {
         let made = DirBuilder::new().recursive(true).mode(0o700).create(directory);
         made.map_err(failed(".", "make the data directory"))?;
         Ok(Self { directory: directory.to_owned(), reserve: directory.join(NAME) })
+    }
+
+    /// Reads the file that the error `cause` names to its end, past the kernel's cache. This needs no open engine.
+    ///
+    /// # Errors
+    /// The file system's.
+    pub fn read_again(&self, cause: &str) -> io::Result<()> {
+        probe::read_named(&self.directory, cause)
+    }
+
+    /// Replaces a file durably. A crash leaves the old text or the new one.
+    fn replace(&self, name: &str, text: &str) -> io::Result<()> {
+        let temporary = self.directory.join(format!("{name}.new"));
+        let mut file = File::create(&temporary)?;
+        file.write_all(text.as_bytes())?;
+        file.sync_all()?;
+        fs::rename(temporary, self.directory.join(name))?;
+        File::open(&self.directory)?.sync_all()
     }
 }
 
@@ -105,13 +130,38 @@ impl Disk for DataDisk {
         if self.damage().is_some_and(|known| known.kind >= damage.kind) {
             return Ok(());
         }
-        // A half-written file would count as the worst damage, so the text is durable before it gets the name.
-        let temporary = self.directory.join(format!("{DAMAGED}.{}", damage.kind.name()));
-        let mut file = File::create(&temporary)?;
-        file.write_all(damage.to_text().as_bytes())?;
-        file.sync_all()?;
-        fs::rename(temporary, self.directory.join(DAMAGED))?;
+        // A half-written file would count as the worst damage.
+        self.replace(DAMAGED, &damage.to_text())
+    }
+
+    fn heal(&self) -> io::Result<()> {
+        if self.damage().is_none_or(|known| known.kind != DamageKind::Unreadable) {
+            return Ok(());
+        }
+        // The count comes first, so that no crash leaves a removal uncounted.
+        self.replace(HEALED, &format!("{}\n", self.healings().saturating_add(1)))?;
+        remove(&self.directory.join(DAMAGED))?;
         File::open(&self.directory)?.sync_all()
+    }
+
+    fn healings(&self) -> u32 {
+        fs::read_to_string(self.directory.join(HEALED)).ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0)
+    }
+
+    fn failed_read(&self) -> Option<String> {
+        fs::read_to_string(self.directory.join(READ_ERROR)).ok().map(|text| text.trim_end().to_owned())
+    }
+
+    /// A note that returns after a crash costs only one more reading of its file.
+    fn set_failed_read(&self, cause: Option<&str>) -> io::Result<()> {
+        match cause {
+            Some(cause) => self.replace(READ_ERROR, &format!("{cause}\n")),
+            None => remove(&self.directory.join(READ_ERROR)),
+        }
+    }
+
+    fn probe(&self, cause: &str) -> bool {
+        probe::use_other_files(&self.directory, cause).is_ok()
     }
 
     fn scrub_cursor(&self) -> String {
@@ -166,6 +216,19 @@ mod tests {
         };
         let marks = [(Unreadable, "a"), (Unreadable, "b"), (WentBack, "c"), (Unreadable, "d")];
         assert_eq!(marks.map(|(kind, cause)| cause_after(kind, cause)), ["a", "a", "c", "c"]);
+    }
+
+    #[test]
+    fn a_healing_is_counted_and_never_removes_the_record_of_a_disk_that_went_back() {
+        let directory = tempfile::tempdir().unwrap();
+        let disk = DataDisk::open(directory.path()).unwrap();
+        let after_healing = |kind| {
+            disk.mark_damaged(&Damage { kind, cause: String::new() }).unwrap();
+            disk.heal().unwrap();
+            (disk.damage().is_some(), disk.healings())
+        };
+        let kinds = [DamageKind::Unreadable, DamageKind::Unreadable, DamageKind::WentBack];
+        assert_eq!(kinds.map(after_healing), [(false, 1), (false, 2), (true, 2)]);
     }
 
     #[test]

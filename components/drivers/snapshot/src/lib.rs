@@ -83,6 +83,7 @@ mod memory_files;
 mod name;
 mod numbers;
 mod owned;
+mod probe;
 mod rate;
 mod received;
 mod receiver;

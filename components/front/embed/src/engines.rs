@@ -50,8 +50,7 @@ pub fn open_for(
     store::make_room(&disk, logger);
     let disk_bytes = disk.space().map_or(u64::MAX, |space| space.capacity);
     RocksStateEngine::check(&data_dir.join("state"))?;
-    // RocksDB begins to compact while it opens, and would meet the damage at each start (H2).
-    let holds_compactions = disk.damage().is_some();
+    let holds_compactions = disk.holds_compactions();
     let log = LogEngineConfig { holds_compactions, ..log.for_disk(disk_bytes) };
     let log = RocksLogEngine::open(&data_dir.join("log"), &log, logger.clone())?;
     engine::fail_point!("engines-log-opened");
@@ -72,6 +71,15 @@ pub fn open_for(
     let state = RocksStateEngine::open_for(keys, &data_dir.join("state"), &state.for_disk(disk_bytes), logger.clone())?;
     let files = Directory::open(&data_dir.join("snapshots"))?;
     Ok(Engines { log: Arc::new(log), state: Arc::new(state), files: Arc::new(files), disk: Arc::new(disk) })
+}
+
+/// Notes the error of a start that has failed by EIO at a read. It may be the read of a compaction, so the next start
+/// must run none (H2).
+#[doc(hidden)]
+pub fn note_failed_read(disk: &dyn Disk, cause: &str, logger: &Logger) {
+    if let Err(error) = disk.set_failed_read(Some(cause)) {
+        warn!(logger, "the file READ_ERROR is not written: the next start tries again"; "reason" => %error);
+    }
 }
 
 /// Checks that a data directory has the engine in the folder `name`, for a caller who knows that the engine was made.

@@ -160,6 +160,7 @@ impl Store {
         });
         let slow_clock = Arc::clone(&clock);
         let slow_log = SlowLog::new(config.slow_threshold, move || slow_clock.now(), txn::slow_lines(logger.clone()));
+        let disk = Arc::clone(&engines.disk);
         let environment = Environment {
             engines,
             instance: entropy_seed().into(),
@@ -172,10 +173,19 @@ impl Store {
             observer: None,
             on_failure: None,
         };
-        let (mut node, cluster, running) = open_member(&member, replicas, store_config, environment, |store| {
+        let opened = open_member(&member, replicas, store_config, environment, |store| {
             store.handle().attach_groups(config.groups);
             store.start(&ThreadSpawner)
-        })?;
+        });
+        let cause = match &opened {
+            Err(Error::Engine(error)) => Some(error),
+            Err(Error::Store(error)) => error.of_engine(),
+            _ => None,
+        };
+        if let Some(error) = cause.filter(|error| error.is_failed_read()) {
+            engines::note_failed_read(&*disk, &error.cause(), &logger);
+        }
+        let (mut node, cluster, running) = opened?;
         node.store().attach_slow_log(Arc::new(slow_log));
         upgraded::keep(&node, &member.data_dir, &logger);
         let tasks = node.take_tasks();

@@ -227,6 +227,16 @@ impl NodeError {
             _ => false,
         }
     }
+
+    /// Whether the disk has failed a read with EIO. That may be a bad sector (H2).
+    pub(crate) fn is_failed_read(&self) -> bool {
+        match self {
+            Self::Engine(error) => error.is_failed_read(),
+            Self::Store(error) => error.of_engine().is_some_and(EngineError::is_failed_read),
+            Self::Hosted(HostedError::Store { is_failed_read, .. }) => *is_failed_read,
+            _ => false,
+        }
+    }
 }
 
 /// See [`NodeError::is_damage`].

@@ -28,6 +28,8 @@ pub enum Setback {
     Damaged,
     /// The data are damaged, and the next start asks for a rebuild.
     Rebuildable,
+    /// A read has failed with EIO. The next start runs no compaction, and the disk may also come back.
+    FailedRead,
 }
 
 /// What is left of a process's data when its directory is lost.
@@ -54,6 +56,7 @@ impl Setback {
             | NodeError::Pd(PdError::Refused { kind: ErrorType::StoreTombstone, .. }) => Self::Retired,
             NodeError::Damaged(_) => Self::Rebuildable,
             _ if error.is_damage() => Self::Damaged,
+            _ if error.is_failed_read() => Self::FailedRead,
             _ => return None,
         })
     }
@@ -64,6 +67,7 @@ impl Setback {
             StoreError::Banned { .. } | StoreError::WentBack { .. } => Self::Retired,
             _ if matches!(error.of_engine(), Some(EngineError::DiskFull { .. })) => Self::DiskFull,
             _ if is_store_damage(error) => Self::Damaged,
+            _ if error.of_engine().is_some_and(EngineError::is_failed_read) => Self::FailedRead,
             _ => return None,
         })
     }
@@ -88,6 +92,7 @@ impl Setback {
             // The directory may hold the last copy of some keys, and only the cluster can tell.
             Self::Damaged => vec![replace(Some(Condition::LostForGood))],
             Self::Rebuildable => vec![Remedy::Start { store: None }],
+            Self::FailedRead => vec![Remedy::Start { store: None }, replace(Some(Condition::LostForGood))],
         }
     }
 }

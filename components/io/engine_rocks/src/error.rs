@@ -55,6 +55,11 @@ impl Engine {
     }
 }
 
+/// Names the file of a failed read as RocksDB does, so that [`EngineError::is_failed_read`] knows it for one (H2).
+pub(crate) fn failed_read(path: &Path, error: std::io::Error) -> std::io::Error {
+    std::io::Error::new(error.kind(), format!("While reading file: {}: {error}", path.display()))
+}
+
 /// RocksDB passes on the words of `strerror` and nothing else: ENOSPC, EFBIG (a file size limit) and EDQUOT.
 fn is_disk_full(cause: &str) -> bool {
     ["No space left", "File too large", "quota exceeded"].iter().any(|words| cause.contains(words))

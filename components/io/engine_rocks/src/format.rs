@@ -67,7 +67,7 @@ pub(crate) fn claim(engine: Engine, directory: &Path) -> Result<u8> {
             write(directory, &encode(engine, FIRST_FORMAT)).map_err(|error| engine.file_error("open", &path, error))?;
             Ok(FIRST_FORMAT)
         }
-        Err(error) => Err(engine.file_error("open", &path, error)),
+        Err(error) => Err(engine.file_error("read", &path, error)),
     }
 }
 

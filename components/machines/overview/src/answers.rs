@@ -80,8 +80,8 @@ pub struct Repair {
     pub kind: String,
     /// The proof of the damage.
     pub cause: String,
-    /// `draining`, `scrubbing`, `rebuilding`, `waiting` or `needs-operator`. For a day, the new store has `rebuilt`,
-    /// or the removed one `drained`.
+    /// `suspected`, `draining`, `scrubbing`, `rebuilding`, `waiting` or `needs-operator`. For a day, the new store has
+    /// `rebuilt`, or the removed one `drained`.
     pub state: String,
     /// Words about the store, with the next step.
     pub detail: String,
@@ -316,7 +316,7 @@ pub struct Damage {
     pub cause: String,
     /// Whether the store has confirmed the damage, and recorded it.
     pub is_lasting: bool,
-    /// Whether its engines stay shut, so that it never votes again.
+    /// Whether its engines stay shut. If the damage is lasting, the store never votes again.
     pub is_shut: bool,
     /// The regions that may have keys in the bad files.
     pub regions: BTreeSet<u64>,

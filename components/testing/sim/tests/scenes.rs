@@ -44,6 +44,10 @@ scenes! {
     the_scrub_finds_a_cold_table: 1;
     // A store that a compaction has stopped stops again after each start (H2).
     a_compaction_meets_damage: 1;
+    // A bad sector stops the store after each start, and never counts as damage (H2).
+    a_compaction_meets_a_bad_sector: 1;
+    // One wrong read ends all compactions for good (H2).
+    compactions_read_wrongly: 1;
     only_reads_see_the_damage: 1;
     a_damaged_table_keeps_its_keys: 1;
     // A new tenure commits without a question to the oracle (T10; TiKV 8468).
@@ -408,6 +412,10 @@ scenes! {
     a_damaged_store_has_a_spare: 0;
     // The question for the permit counts as a sign of life, so the old store is never removed (H5).
     a_shut_store_is_rebuilt: 0;
+    // A store is drained for a suspicion, or its order is refused (H5).
+    a_bad_sector_beside_a_spare_waits_for_an_order: 0;
+    // A store with whole files is drained before its scrub has ended (H2).
+    a_mark_without_damage_begins_no_repair: 0;
     // A new coordinator forgets the permit, or the new store (H5).
     a_rebuild_is_killed_at_each_step: 0;
     // A store acts on an old permit, although a region needs it by then (H5).

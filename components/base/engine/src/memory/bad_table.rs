@@ -23,8 +23,12 @@ pub enum TableFault {
     Corruption,
     /// Reads refuse the table, but its checksums match.
     Unverifiable,
-    /// The disk gives an error.
+    /// The whole disk gives EIO.
     Io,
+    /// Only this table gives EIO.
+    BadSector,
+    /// A compaction reads the table wrongly, a single time. The table is whole.
+    WrongRead,
 }
 
 #[derive(Default)]
@@ -44,10 +48,10 @@ struct Bad {
 impl Bad {
     fn error(&self) -> EngineError {
         match self.fault {
-            TableFault::Corruption | TableFault::Unverifiable => {
+            TableFault::Corruption | TableFault::Unverifiable | TableFault::WrongRead => {
                 EngineError::Corruption { engine: "state", cause: format!("Corruption: checksum mismatch in {NAME}") }
             }
-            TableFault::Io => FaultPoint::StateRead.io(format!("{NAME}: Input/output error")),
+            TableFault::Io | TableFault::BadSector => FaultPoint::StateRead.io(format!("{NAME}: Input/output error")),
         }
     }
 }
@@ -62,21 +66,31 @@ impl BadTable {
         self.found.lock().take_if(|bad| bad.fault == TableFault::Io);
     }
 
+    pub(super) fn has_fault(&self, fault: TableFault) -> bool {
+        self.found.lock().as_ref().is_some_and(|bad| bad.fault == fault)
+    }
+
     /// Fails if the key lies in the table.
     pub(super) fn read(&self, family: Family, key: &[u8]) -> Result<()> {
         if family == Family::Meta || !self.exists.load(Ordering::Acquire) {
             return Ok(());
         }
-        self.found.lock().as_ref().filter(|bad| bad.keys.contains(key)).map_or(Ok(()), |bad| Err(bad.error()))
+        let is_hit = |bad: &&Bad| bad.fault != TableFault::WrongRead && bad.keys.contains(key);
+        self.found.lock().as_ref().filter(is_hit).map_or(Ok(()), |bad| Err(bad.error()))
     }
 
     /// Fails if this flush makes a compaction meet damage.
     pub(super) fn flush(&self) -> Result<()> {
         let mut found = self.found.lock();
-        let Some(bad) = found.as_mut().filter(|bad| bad.fault == TableFault::Corruption) else { return Ok(()) };
+        let is_met = |bad: &&mut Bad| !matches!(bad.fault, TableFault::Unverifiable | TableFault::Io);
+        let Some(bad) = found.as_mut().filter(is_met) else { return Ok(()) };
         bad.flushes += 1;
-        let compacts = bad.flushes >= FLUSHES_PER_COMPACTION && !self.are_compactions_held.load(Ordering::Acquire);
-        if compacts { Err(bad.error()) } else { Ok(()) }
+        if bad.flushes < FLUSHES_PER_COMPACTION || self.are_compactions_held.load(Ordering::Acquire) {
+            return Ok(());
+        }
+        let error = bad.error();
+        found.take_if(|bad| bad.fault == TableFault::WrongRead);
+        Err(error)
     }
 }
 
@@ -88,7 +102,8 @@ impl DataFiles for BadTable {
 
     fn verify(&self, _: &DataFile) -> Result<()> {
         let found = self.found.lock();
-        found.as_ref().filter(|bad| bad.fault != TableFault::Unverifiable).map_or(Ok(()), |bad| Err(bad.error()))
+        let is_seen = |bad: &&Bad| !matches!(bad.fault, TableFault::Unverifiable | TableFault::WrongRead);
+        found.as_ref().filter(is_seen).map_or(Ok(()), |bad| Err(bad.error()))
     }
 
     fn hold_compactions(&self, is_held: bool) {

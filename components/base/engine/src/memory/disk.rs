@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -20,8 +20,8 @@ use super::space::Space;
 use super::state::MemStateEngine;
 use super::state_content::StateContent;
 use crate::{
-    Damage, DataFiles, Disk, DiskSpace, EngineError, Entry, Family, HeartbeatAnswer, IngestFile, RegionLog, Result,
-    SnapshotMarker, StoreIdent,
+    Damage, DamageKind, DataFiles, Disk, DiskSpace, EngineError, Entry, Family, HeartbeatAnswer, IngestFile, RegionLog,
+    Result, SnapshotMarker, StoreIdent,
 };
 
 /// Bounds of the engines on a disk.
@@ -75,6 +75,8 @@ pub(super) struct DiskContents {
     pub(super) state: Mutex<StateContent>,
     pub(super) files: Mutex<Files>,
     damage: Mutex<Option<Damage>>,
+    healings: AtomicU32,
+    failed_read: Mutex<Option<String>>,
     pub(super) bad_table: BadTable,
     diverged: Mutex<BTreeSet<(RegionId, PeerId)>>,
     pub(super) faults: Faults,
@@ -101,6 +103,8 @@ impl MemDisk {
             state: Mutex::default(),
             files: Mutex::default(),
             damage: Mutex::default(),
+            healings: AtomicU32::new(0),
+            failed_read: Mutex::default(),
             bad_table: BadTable::default(),
             diverged: Mutex::default(),
             faults: Faults::default(),
@@ -140,7 +144,7 @@ impl MemDisk {
     /// # Errors
     /// `Locked` while it is open already.
     pub fn open_state(&self) -> Result<MemStateEngine> {
-        self.shared.bad_table.hold_compactions(self.damage().is_some());
+        self.shared.bad_table.hold_compactions(self.holds_compactions());
         MemStateEngine::open(self.process())
     }
 
@@ -342,6 +346,29 @@ impl Disk for MemDisk {
             *known = Some(damage.clone());
         }
         Ok(())
+    }
+
+    fn heal(&self) -> std::io::Result<()> {
+        let removed = self.shared.damage.lock().take_if(|known| known.kind == DamageKind::Unreadable);
+        self.shared.healings.fetch_add(u32::from(removed.is_some()), Ordering::AcqRel);
+        Ok(())
+    }
+
+    fn healings(&self) -> u32 {
+        self.shared.healings.load(Ordering::Acquire)
+    }
+
+    fn failed_read(&self) -> Option<String> {
+        self.shared.failed_read.lock().clone()
+    }
+
+    fn set_failed_read(&self, cause: Option<&str>) -> std::io::Result<()> {
+        *self.shared.failed_read.lock() = cause.map(str::to_owned);
+        Ok(())
+    }
+
+    fn probe(&self, _cause: &str) -> bool {
+        !self.shared.bad_table.has_fault(TableFault::Io)
     }
 }
 

@@ -191,6 +191,31 @@ pub struct Soundness {
     /// Absent in a store that only reports, such as an embedded one.
     #[prost(message, optional, tag = "3")]
     pub server: ::core::option::Option<Server>,
+    /// Absent beside `damage`. A coordinator of release 0.5 ignores it.
+    #[prost(message, optional, tag = "4")]
+    pub suspicion: ::core::option::Option<Suspicion>,
+}
+/// A failure that may be damage (H2). Only an order begins a repair for it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Suspicion {
+    #[prost(string, tag = "1")]
+    pub cause: ::prost::alloc::string::String,
+    /// What the verdict waits for. Absent while a file gives EIO, and the rest of the disk is not known to work.
+    #[prost(oneof = "suspicion::Left", tags = "2, 3")]
+    pub left: ::core::option::Option<suspicion::Left>,
+}
+/// Nested message and enum types in `Suspicion`.
+pub mod suspicion {
+    /// What the verdict waits for. Absent while a file gives EIO, and the rest of the disk is not known to work.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Left {
+        /// The bytes that a scrub has still to read.
+        #[prost(uint64, tag = "2")]
+        ScrubBytes(u64),
+        /// The time until a file that gives EIO counts as damaged.
+        #[prost(uint64, tag = "3")]
+        Seconds(u64),
+    }
 }
 /// The content of the file DAMAGED.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

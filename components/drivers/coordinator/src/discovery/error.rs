@@ -143,6 +143,8 @@ pub enum HostedError {
         cause: String,
         /// Whether an engine has found its data damaged.
         is_corruption: bool,
+        /// Whether the disk has failed a read with EIO.
+        is_failed_read: bool,
     },
 }
 
@@ -179,6 +181,7 @@ impl HostedError {
 impl From<StoreError> for HostedError {
     fn from(error: StoreError) -> Self {
         let is_corruption = matches!(error.of_engine(), Some(engine::EngineError::Corruption { .. }));
-        Self::Store { code: error.code(), cause: error.to_string(), is_corruption }
+        let is_failed_read = error.of_engine().is_some_and(engine::EngineError::is_failed_read);
+        Self::Store { code: error.code(), cause: error.to_string(), is_corruption, is_failed_read }
     }
 }

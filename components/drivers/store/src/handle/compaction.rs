@@ -11,7 +11,7 @@ impl StoreHandle {
     /// A sentence that says why the compaction has not begun, or has failed.
     pub fn compact(&self, range: &KeyRange) -> Result<(), String> {
         let state = &self.engines().state;
-        if self.soundness().damage.is_some() {
+        if self.soundness().is_in_doubt() {
             return Err("a damaged store compacts nothing: see `raftyard ctl health`".to_owned());
         }
         let bytes = state.approximate_bytes(range).map_err(|error| error.to_string())?;

@@ -2,10 +2,8 @@
 
 use std::sync::Arc;
 
-use engine::{Damage, DamageKind};
-use parking_lot::Mutex;
 use region::RegionError;
-use slog::{crit, warn};
+use slog::crit;
 use types::RegionId;
 
 use crate::env::{Env, catch};
@@ -20,19 +18,11 @@ pub(crate) struct Supervisor {
     router: Arc<Router>,
     reads: Arc<Reads>,
     layers: Arc<Layers>,
-    /// Several connections may bring a proof at once.
-    marking: Mutex<()>,
 }
 
 impl Supervisor {
     pub(super) fn new(env: &Arc<Env>, router: &Arc<Router>, reads: &Arc<Reads>, layers: &Arc<Layers>) -> Self {
-        Self {
-            env: Arc::clone(env),
-            router: Arc::clone(router),
-            reads: Arc::clone(reads),
-            layers: Arc::clone(layers),
-            marking: Mutex::default(),
-        }
+        Self { env: Arc::clone(env), router: Arc::clone(router), reads: Arc::clone(reads), layers: Arc::clone(layers) }
     }
 
     /// Stops everything because of a fatal error. Only the first error is reported.
@@ -48,12 +38,12 @@ impl Supervisor {
         // After the change of state: no poller may vote during this write. Before the report, which may end the
         // process.
         if let StoreError::WentBack { cause, .. } = &error {
-            self.mark_went_back(cause);
+            self.reads.repair().record_went_back(cause);
         }
         if is_first {
             // Before the observer, which ends the process: the next start must run no compaction (H2).
-            if let Some(error) = error.of_engine().filter(|error| error.is_damaged_file()) {
-                self.reads.repair().record(error.cause());
+            if let Some(error) = error.of_engine() {
+                self.reads.repair().record_stop(error);
             }
             // Before the queues stop: the operations that end by the stop give this reason.
             env.observer.store_failed(&error);
@@ -65,15 +55,6 @@ impl Supervisor {
         self.reads.stop();
         self.layers.stop();
         env.watchers.end();
-    }
-
-    /// A later process may meet no store that has the proof (H3).
-    fn mark_went_back(&self, cause: &str) {
-        let damage = Damage { kind: DamageKind::WentBack, cause: cause.to_owned() };
-        let _one_writer = self.marking.lock();
-        if let Err(error) = self.env.engines.disk.mark_damaged(&damage) {
-            warn!(self.env.logger, "the file DAMAGED is not written: keep the store from starting again"; "error" => %error);
-        }
     }
 
     /// Does a step of a worker, if the store runs. An error or a panic stops the store.

@@ -5,27 +5,30 @@
 //! peer with unreadable keys is *damaged*, and transfers its leadership to a *whole* (undamaged) voter.
 //!
 //! The [`Scrubber`] then reads the file again. After a success it forgets the unreadable range. After repeated bad
-//! checksums it writes the file `DAMAGED`, and the coordinator has the store replaced. The scrubber also *scrubs*: it
-//! verifies all files in turn, to find damage before a client does. A *quick* scrub does that without pauses.
+//! checksums, or ten minutes of EIO at this file alone, it writes the file `DAMAGED`, and the coordinator has the store
+//! replaced. The scrubber also *scrubs*: it verifies all files in turn, to find damage before a client does. A *quick*
+//! scrub does that without pauses. The module `marks` has the files that outlast a restart, and says when they end.
 //!
 //! Invariants:
 //! - An unreadable range belongs to keys, as a file does, and not to a region. So no split, merge or snapshot ends it.
-//! - No compaction runs while a file is known to fail its checksum. A compaction that meets the damage would end all
-//!   writes of its engine.
+//! - No compaction runs while a file is known to fail its checksum, or to give EIO. A compaction that meets the file
+//!   would end all writes of its engine.
 
+mod marks;
 mod scrubber;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use engine::{Damage, DamageKind, DataFiles, EngineError};
+use engine::{Damage, DataFiles, EngineError, SectorWatch, Suspicion};
 use layer::ReadError;
 use parking_lot::Mutex;
 use region::{Input, RegionStatus, Role, StoreInput};
 use slog::error;
 use types::{Instant, KeyRange, RegionDescriptor, RegionId, RequestError, Responder};
 
+use self::marks::Mark;
 pub(crate) use self::scrubber::Scrubber;
 use crate::env::Env;
 use crate::peer::Router;
@@ -40,6 +43,10 @@ const MAX_UNREADABLE_RANGES: usize = 64;
 pub struct Soundness {
     /// The confirmed damage, as recorded in the file `DAMAGED`.
     pub damage: Option<Damage>,
+    /// A failure that may be damage, while the store has no confirmed damage.
+    pub suspicion: Option<Suspicion>,
+    /// Whether the store has run without compactions ever since its start.
+    pub is_held_since_start: bool,
     /// The regions whose replica here cannot be read, or could not a moment ago.
     pub unreadable: Vec<RegionId>,
     /// The error of the first failed read. It usually names the file.
@@ -51,14 +58,43 @@ pub struct Soundness {
     pub scrub_error: Option<String>,
 }
 
+impl Soundness {
+    /// Whether the store has damage, or suspects some. It runs no compaction then.
+    pub const fn is_in_doubt(&self) -> bool {
+        self.damage.is_some() || self.suspicion.is_some()
+    }
+}
+
+/// How the file of an unreadable range fails.
+#[derive(Clone, Copy, Debug)]
+enum Symptom {
+    /// The file has a bad checksum. The scrubber has seen that so often.
+    Mismatches(u32),
+    /// The file gives EIO.
+    FailedRead(SectorWatch),
+    /// The error says nothing about the file. For example, the process lacks file descriptors.
+    Unclear,
+}
+
+impl Symptom {
+    fn of(error: &EngineError) -> Self {
+        if error.is_damaged_file() {
+            Self::Mismatches(0)
+        } else if error.is_failed_read() {
+            Self::FailedRead(SectorWatch::default())
+        } else {
+            Self::Unclear
+        }
+    }
+}
+
 /// A range of keys that could not be read.
 #[derive(Clone, Debug)]
 struct UnreadableRange {
     /// The keys. `None` stands for the whole store, including the system region, which holds the coordinator's records.
     keys: Option<KeyRange>,
     cause: String,
-    /// How often the scrubber has found a bad checksum for this range. `None` if the last error was not a bad checksum.
-    mismatches: Option<u32>,
+    symptom: Symptom,
     /// When the scrubber reads the files again. `None` once the damage is recorded in `DAMAGED`.
     due: Option<Instant>,
 }
@@ -66,7 +102,13 @@ struct UnreadableRange {
 #[derive(Debug, Default)]
 struct State {
     unreadable_ranges: Vec<UnreadableRange>,
-    damage: Option<Damage>,
+    /// The file `DAMAGED`.
+    mark: Option<Mark>,
+    /// The text of the file `READ_ERROR`.
+    failed_read: Option<String>,
+    is_held_since_start: bool,
+    /// The bytes that the present scrub has not read yet.
+    scrub_bytes_left: u64,
     /// The start of the last complete scrub that found no damage.
     clean_at: Option<Instant>,
     /// When a quick scrub was requested, if one runs now or comes next.
@@ -79,6 +121,8 @@ pub(crate) struct Repair {
     env: Arc<Env>,
     regions: Arc<Regions>,
     router: Arc<Router>,
+    /// Held while a thread changes the files of `marks`. It is taken before `state`.
+    marking: Mutex<()>,
     state: Mutex<State>,
     /// Whether any range is unreadable. Each step of each region checks this, so it needs no lock.
     has_unreadable_ranges: AtomicBool,
@@ -98,15 +142,14 @@ impl UnreadableRange {
 
 impl Repair {
     pub(crate) fn new(env: &Arc<Env>, regions: &Arc<Regions>, router: &Arc<Router>) -> Self {
-        let damage = env.engines.disk.damage();
-        // The unreadable ranges were only in memory, so a damaged store must find its bad files again after a restart.
-        let quick_at = damage.is_some().then(|| env.clock.now());
+        let state = State::at_start(env);
         Self {
             env: Arc::clone(env),
             regions: Arc::clone(regions),
             router: Arc::clone(router),
-            state: Mutex::new(State { damage, quick_at, ..State::default() }),
-            has_unreadable_ranges: AtomicBool::new(false),
+            marking: Mutex::default(),
+            has_unreadable_ranges: AtomicBool::new(!state.unreadable_ranges.is_empty()),
+            state: Mutex::new(state),
         }
     }
 
@@ -188,8 +231,11 @@ impl Repair {
         let unreadable = unreadable.collect();
         let state = self.state.lock();
         let clean_at = if has_unreadable_ranges { None } else { state.clean_at };
+        let damage = state.confirmed_damage();
         Soundness {
-            damage: state.damage.clone(),
+            suspicion: state.suspicion(self.env.clock.now()).filter(|_| damage.is_none()),
+            damage,
+            is_held_since_start: state.is_held_since_start,
             unreadable,
             cause: state.unreadable_ranges.first().map(|range| range.cause.clone()),
             scrubbed_ago: clean_at.map(|began| self.env.clock.now().since(began)),
@@ -208,25 +254,6 @@ impl Repair {
         }
     }
 
-    /// Records confirmed damage in the file `DAMAGED`, for good (H2). Returns false if the file could not be written.
-    pub(crate) fn record(&self, cause: String) -> bool {
-        let disk = &self.env.engines.disk;
-        if let Err(error) = disk.mark_damaged(&Damage { kind: DamageKind::Unreadable, cause }) {
-            error!(self.env.logger, "the file DAMAGED cannot be written"; "error" => %error);
-            return false;
-        }
-        let damage = disk.damage();
-        let mut state = self.state.lock();
-        if let (None, Some(damage)) = (&state.damage, &damage) {
-            error!(self.env.logger, "the store is damaged, and must be rebuilt: see `raftyard ctl health`";
-                "cause" => &damage.cause);
-            // Check all other files now: one bad file is often not the only one.
-            state.quick_at = Some(self.env.clock.now());
-        }
-        state.damage = damage;
-        true
-    }
-
     fn add_unreadable_range(&self, keys: Option<&KeyRange>, error: &EngineError) {
         let mut state = self.state.lock();
         if state.unreadable_ranges.len() > MAX_UNREADABLE_RANGES {
@@ -235,11 +262,10 @@ impl Repair {
         let keys = if state.unreadable_ranges.len() < MAX_UNREADABLE_RANGES { keys.cloned() } else { None };
         error!(self.env.logger, "a file cannot be read: whole replicas take over";
             "keys" => keys.as_ref().map(ToString::to_string), "code" => error.code().0, "cause" => error.cause());
-        let mismatches = error.is_damaged_file().then_some(0);
         state.unreadable_ranges.push(UnreadableRange {
             keys,
             cause: error.cause(),
-            mismatches,
+            symptom: Symptom::of(error),
             due: Some(self.env.clock.now()),
         });
         self.has_unreadable_ranges.store(true, Ordering::Release);
@@ -251,9 +277,13 @@ impl Repair {
         }
     }
 
-    /// Returns the data files of the log engine and of the state engine.
-    fn engines(&self) -> impl Iterator<Item = &dyn DataFiles> {
-        let engines = &self.env.engines;
-        engines.log.data_files().into_iter().chain(engines.state.data_files())
+    fn retain_unreadable_ranges(&self, state: &mut State, keeps: impl FnMut(&UnreadableRange) -> bool) {
+        state.unreadable_ranges.retain(keeps);
+        self.has_unreadable_ranges.store(!state.unreadable_ranges.is_empty(), Ordering::Release);
     }
+}
+
+/// Returns the data files of the log engine and of the state engine.
+fn engines(env: &Env) -> impl Iterator<Item = &dyn DataFiles> {
+    env.engines.log.data_files().into_iter().chain(env.engines.state.data_files())
 }

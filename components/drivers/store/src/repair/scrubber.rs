@@ -9,11 +9,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use engine::{DataFile, EngineError, Family, StateBatch};
+use engine::{DataFile, EngineError, Family, SectorWatch, StateBatch};
 use slog::info;
 use types::{Instant, planted};
 
-use super::{MAX_UNREADABLE_RANGES, Repair, UnreadableRange};
+use super::marks::Verdict;
+use super::{MAX_UNREADABLE_RANGES, Repair, Symptom, UnreadableRange, engines};
 
 /// A file counts as damaged after this many bad checksums, with `PAUSE` between the reads. One bad checksum is no
 /// proof, because faulty memory can spoil a single read.
@@ -33,7 +34,7 @@ type Listed = (usize, DataFile);
 /// One pass of the scrub over all files.
 struct Pass {
     began: Instant,
-    /// The files that are left, in the order of their names.
+    /// The files that are left.
     files: VecDeque<Listed>,
     /// The total size of all files, including those that the pass has read already.
     bytes: u64,
@@ -50,6 +51,15 @@ pub(crate) struct Scrubber {
     ended: Instant,
     /// The error texts of recent reads that reported a damaged file, although the scrubber then found no damage.
     unconfirmed: VecDeque<String>,
+}
+
+impl UnreadableRange {
+    /// Begins the wait for a bad sector anew, after a check that has failed for another reason than the file.
+    fn doubt_the_disk(&mut self) {
+        if let Symptom::FailedRead(watch) = &mut self.symptom {
+            *watch = SectorWatch::default();
+        }
+    }
 }
 
 impl Scrubber {
@@ -70,22 +80,36 @@ impl Scrubber {
         // Go backwards. Other threads only append to the list, so the removal of a range shifts no index that is still
         // to come.
         (0..count).rev().for_each(|number| self.confirm(number, began));
+        self.repair.note_failed_read();
+        self.seek_verdict(began);
         while env.clock.now().since(began) <= env.config.upkeep_interval / SHARE_OF_TIME && self.step() {}
         self.hold_compactions();
         env.metrics.scrub_age.set(env.clock.now().since(self.ended).as_secs() as i64);
     }
 
     fn hold_compactions(&self) {
-        let state = self.repair.state.lock();
-        let is_held = state.damage.is_some() || state.unreadable_ranges.iter().any(|range| range.mismatches.is_some());
+        let mut state = self.repair.state.lock();
+        let stops_compactions = |range: &UnreadableRange| !matches!(range.symptom, Symptom::Unclear);
+        let is_held = state.mark.is_some() || state.unreadable_ranges.iter().any(stops_compactions);
+        state.is_held_since_start &= is_held;
         self.repair.env.metrics.damaged.set(i64::from(is_held || !state.unreadable_ranges.is_empty()));
         drop(state);
-        self.repair.engines().for_each(|files| files.hold_compactions(is_held && !planted!("damage-compacted")));
+        engines(&self.repair.env).for_each(|files| files.hold_compactions(is_held && !planted!("damage-compacted")));
+    }
+
+    /// Asks for another quick scrub if the last one has brought no verdict on the file `DAMAGED`. For example, that
+    /// scrub could not check a file, because the disk was full.
+    fn seek_verdict(&self, now: Instant) {
+        let mut state = self.repair.state.lock();
+        let is_open = state.mark.as_ref().is_some_and(|mark| mark.verdict == Verdict::Suspected);
+        if is_open && state.unreadable_ranges.is_empty() && now.since(self.ended) >= PAUSE {
+            state.quick_at.get_or_insert(now);
+        }
     }
 
     fn list(&self) -> engine::Result<Vec<Listed>> {
         let mut all = Vec::new();
-        for (engine, files) in self.repair.engines().enumerate() {
+        for (engine, files) in engines(&self.repair.env).enumerate() {
             all.extend(files.list()?.into_iter().map(|file| (engine, file)));
         }
         all.sort_by(|(_, one), (_, other)| one.name.cmp(&other.name));
@@ -94,11 +118,11 @@ impl Scrubber {
 
     fn verify(&self, (engine, file): &Listed) -> engine::Result<()> {
         self.repair.env.metrics.scrubbed_bytes.inc_by(file.bytes);
-        self.repair.engines().nth(*engine).map_or(Ok(()), |files| files.verify(file))
+        engines(&self.repair.env).nth(*engine).map_or(Ok(()), |files| files.verify(file))
     }
 
     /// Reads the files of the unreadable range with this index again, if that is due. Clears the range after a success,
-    /// and records the damage after repeated bad checksums (H2).
+    /// and records the damage after repeated failures (H2).
     fn confirm(&mut self, number: usize, now: Instant) {
         let repair = Arc::clone(&self.repair);
         let mut range = repair.state.lock().unreadable_ranges[number].clone();
@@ -106,34 +130,65 @@ impl Scrubber {
             return;
         }
         range.due = Some(now + PAUSE);
-        match self.first_failure(&range) {
-            Ok(None) if range.mismatches.is_some() && self.keeps_returning(&range.cause) => {
-                range.mismatches = Some(MISMATCHES);
+        let verdict = match self.first_failure(&range) {
+            Ok(None) if matches!(range.symptom, Symptom::Mismatches(_)) && self.keeps_returning(&range.cause) => {
+                Some(Verdict::Final)
             }
             Ok(None) => {
                 info!(repair.env.logger, "the files can be read again"; "cause" => &range.cause);
                 return self.remove_unreadable_range(number);
             }
             Ok(Some((file, error @ (EngineError::Corruption { .. } | EngineError::Io { .. })))) => {
-                range.keys = match (range.keys, file.keys) {
-                    (Some(read), Some(held)) if read.overlaps(&held) => Some(read.intersect(&held)),
-                    (_, held) => held,
-                };
-                range.cause = error.cause();
-                range.mismatches = error.is_damaged_file().then(|| range.mismatches.unwrap_or(0) + 1);
+                self.is_damaged(&mut range, file, &error).then_some(Verdict::Confirmed)
             }
-            Ok(Some((_, error))) | Err(error) => repair.state.lock().scrub_error = Some(error.cause()),
-        }
-        if range.mismatches >= Some(MISMATCHES) {
+            Ok(Some((_, error))) | Err(error) => {
+                repair.state.lock().scrub_error = Some(error.cause());
+                range.doubt_the_disk();
+                None
+            }
+        };
+        if let Some(verdict) = verdict {
             if planted!("damage-overwritten") || planted!("damaged-file-deleted") && self.delete_keys(&range) {
                 return self.remove_unreadable_range(number);
             }
-            let is_recorded = repair.record(range.cause.clone());
+            let is_recorded = repair.record(range.cause.clone(), verdict);
             if is_recorded {
                 range.due = None;
             }
         }
         repair.state.lock().unreadable_ranges[number] = range;
+    }
+
+    /// Notes in an unreadable range that its file has failed again. Returns whether that confirms damage (H2).
+    fn is_damaged(&self, range: &mut UnreadableRange, file: DataFile, error: &EngineError) -> bool {
+        let env = &self.repair.env;
+        range.keys = match (range.keys.take(), file.keys) {
+            (Some(read), Some(held)) if read.overlaps(&held) => Some(read.intersect(&held)),
+            (_, held) => held,
+        };
+        match (range.symptom, Symptom::of(error)) {
+            (Symptom::Mismatches(_) | Symptom::FailedRead(_), Symptom::Unclear) => {
+                range.doubt_the_disk();
+                return false;
+            }
+            (Symptom::Mismatches(_), Symptom::Mismatches(_)) | (Symptom::FailedRead(_), Symptom::FailedRead(_)) => {}
+            (_, other) => range.symptom = other,
+        }
+        range.cause = error.cause();
+        // The file `DAMAGED` stands for the earlier checks.
+        let recorded = self.repair.state.lock().mark.as_ref().map(|mark| mark.damage.cause.clone());
+        match &mut range.symptom {
+            Symptom::Mismatches(count) => {
+                *count += 1;
+                *count >= MISMATCHES || recorded.is_some()
+            }
+            Symptom::FailedRead(watch) => {
+                let does_disk_work = env.engines.disk.probe(&range.cause);
+                let is_recorded = recorded.is_some_and(|cause| cause.contains(&file.name));
+                watch.has_failed_again(env.clock.now(), does_disk_work) || does_disk_work && is_recorded
+            }
+            Symptom::Unclear => false,
+        }
     }
 
     /// Notes that a read has reported a damaged file which then passed its check. Returns true when the same error has
@@ -193,6 +248,8 @@ impl Scrubber {
         if let Some(listed) = pass.files.pop_front() {
             pass.is_clean &= self.scrub(&listed);
             env.engines.disk.set_scrub_cursor(if pass.files.is_empty() { "" } else { &listed.1.name });
+            let mut state = self.repair.state.lock();
+            state.scrub_bytes_left = state.scrub_bytes_left.saturating_sub(listed.1.bytes);
             share = listed.1.bytes as f64 / pass.bytes.max(1) as f64;
         }
         self.due = now + interval.mul_f64(share);
@@ -205,6 +262,8 @@ impl Scrubber {
         state.quick_at.take_if(|asked| *asked <= pass.began);
         if pass.is_clean {
             (state.clean_at, state.scrub_error) = (Some(pass.began), None);
+            drop(state);
+            self.repair.heal(pass.began);
         }
         false
     }
@@ -215,7 +274,14 @@ impl Scrubber {
         let all = self.list().map_err(|error| self.repair.state.lock().scrub_error = Some(error.cause())).ok()?;
         let cursor = if is_quick { String::new() } else { self.repair.env.engines.disk.scrub_cursor() };
         let (count, bytes) = (all.len(), all.iter().map(|(_, file)| file.bytes).sum());
-        let files: VecDeque<Listed> = all.into_iter().filter(|(_, file)| file.name > cursor).collect();
+        let mut files: VecDeque<Listed> = all.into_iter().filter(|(_, file)| file.name > cursor).collect();
+        let mut state = self.repair.state.lock();
+        state.scrub_bytes_left = files.iter().map(|(_, file)| file.bytes).sum();
+        // The file that `DAMAGED` names comes first, so that real damage is confirmed at once.
+        if let Some(mark) = state.mark.as_ref().filter(|mark| mark.verdict == Verdict::Suspected) {
+            files.make_contiguous().sort_by_key(|(_, file)| !mark.damage.cause.contains(&file.name));
+        }
+        drop(state);
         if files.is_empty() && !cursor.is_empty() {
             self.repair.env.engines.disk.set_scrub_cursor("");
         }

@@ -4,13 +4,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use client::{PdClient, PdConfig, PdError};
-use engine::{Damage, Disk, StoreIdent};
+use engine::{Damage, DamageKind, Disk, SectorWatch, StoreIdent, Suspicion};
 use parking_lot::Mutex;
 use proto::coordinator::{Repair, Server};
 use proto::pdpb::{ErrorType, StoreStats};
-use runtime::clock::entropy_seed;
+use runtime::clock::{Clock, MonotonicClock, entropy_seed};
 use slog::{Logger, info, warn};
 use snapshot::DataDisk;
+use store::Soundness;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 use types::{StoreId, level};
@@ -24,6 +25,9 @@ use crate::http::status::Starting;
 
 /// The pause between two questions of a store with shut engines.
 const PAUSE: Duration = Duration::from_secs(1);
+
+/// The pause between two reads of a file that keeps the engines shut.
+const CHECK_PAUSE: Duration = Duration::from_secs(10);
 
 /// A store that has run for so long at a new address is no old copy: the other stores would have refused it (H3).
 const SETTLING: Duration = Duration::from_secs(60);
@@ -41,6 +45,38 @@ fn server(dir: &Path, identity: &Identity, address: &str) -> Server {
     Server { address: address.to_owned(), has_moved, has_diverged, is_shut: false, set_aside }
 }
 
+/// Why a store's engines stay shut.
+pub(crate) enum WhyShut {
+    /// The file `DAMAGED` says so.
+    Damage(Damage),
+    /// The store cannot run without a file that gives EIO. The text is the error.
+    FailedRead(String, SectorWatch),
+}
+
+impl WhyShut {
+    /// Reads the file again, as the scrubber of a running store would (H2). Returns `None` if that succeeds.
+    fn check(self, disk: &DataDisk, clock: &dyn Clock) -> Option<Self> {
+        let Self::FailedRead(cause, mut watch) = self else { return Some(self) };
+        let is_eio = disk.read_again(&cause).err()?.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error());
+        let damage = Damage { kind: DamageKind::Unreadable, cause };
+        let is_bad_sector = watch.has_failed_again(clock.now(), is_eio && disk.probe(&damage.cause));
+        if is_bad_sector && disk.mark_damaged(&damage).is_ok() {
+            return Some(Self::Damage(damage));
+        }
+        Some(Self::FailedRead(damage.cause, watch))
+    }
+
+    fn soundness(&self, now: types::Instant) -> Soundness {
+        match self {
+            Self::Damage(damage) => Soundness { damage: Some(damage.clone()), ..Soundness::default() },
+            Self::FailedRead(cause, watch) => {
+                let suspicion = Suspicion { cause: cause.clone(), awaits: watch.awaits(now) };
+                Soundness { suspicion: Some(suspicion), ..Soundness::default() }
+            }
+        }
+    }
+}
+
 /// The steps of a rebuild during which no engine is open. They block on the disk.
 pub(crate) struct Shut<'a> {
     pub(crate) dir: &'a Path,
@@ -51,38 +87,58 @@ pub(crate) struct Shut<'a> {
 }
 
 impl Shut<'_> {
-    /// Asks for the permit until the coordinator gives it, and decides the rebuild.
+    /// Asks for the permit until the coordinator gives it, and decides the rebuild. Returns without that decision if
+    /// the file that has kept the engines shut can be read again.
     pub(crate) async fn await_permit(
         &self,
         identity: &Identity,
-        damage: Damage,
+        mut reason: WhyShut,
         disk: &DataDisk,
     ) -> Result<(), NodeError> {
         let store = identity.ident.store;
         let pd = self.client(identity);
-        let waits = format!("store {store} is damaged ({}), and only waits for its rebuild", damage.cause);
-        self.starting.wait_for(&waits);
-        self.starting.show_damage(Some(damage.cause.clone()));
-        let request = node::agent::rebuild_request(identity.ident, damage, server(self.dir, identity, self.address));
+        let server = server(self.dir, identity, self.address);
         let used_size = damaged::store_bytes(self.dir);
-        let mut told = String::new();
+        let clock = MonotonicClock::new();
+        let mut checked = clock.now();
+        let mut told = None;
         loop {
-            let (capacity, available) = disk.space().map_or((0, 0), |space| (space.capacity, space.available));
-            let detail =
-                match pd.store_heartbeat(&StoreStats { capacity, available, used_size, ..request.clone() }).await {
-                    Ok(answer) => match answer.repair.unwrap_or_default() {
-                        Repair { may_rebuild: true, .. } => return damaged::begin(self.dir).map_err(self.unwritable()),
-                        Repair { detail, .. } => detail,
-                    },
-                    Err(PdError::Refused { kind: ErrorType::StoreTombstone, .. }) => {
-                        return Err(NodeError::Removed { store });
-                    }
-                    Err(error) => error.to_string(),
+            if clock.now().since(checked) >= CHECK_PAUSE {
+                let Some(later) = reason.check(disk, &clock) else {
+                    warn!(self.logger, "the file can be read again, so the store opens");
+                    self.starting.show_damage(None);
+                    return Ok(());
                 };
-            if told != detail {
+                (reason, checked) = (later, clock.now());
+            }
+            let (WhyShut::Damage(Damage { cause, .. }) | WhyShut::FailedRead(cause, _)) = &reason;
+            let found = reason.soundness(clock.now());
+            let waits = match found.damage {
+                Some(_) => format!("store {store} is damaged ({cause}), and only waits for its rebuild"),
+                None => {
+                    format!("store {store} cannot read a file ({cause}), and waits for the file or for its rebuild")
+                }
+            };
+            self.starting.show_damage(Some((cause, found.damage.is_some())));
+            if told.is_none() {
+                self.starting.wait_for(&waits);
+            }
+            let request = node::agent::rebuild_request(identity.ident, found, server.clone());
+            let (capacity, available) = disk.space().map_or((0, 0), |space| (space.capacity, space.available));
+            let detail = match pd.store_heartbeat(&StoreStats { capacity, available, used_size, ..request }).await {
+                Ok(answer) => match answer.repair.unwrap_or_default() {
+                    Repair { may_rebuild: true, .. } => return damaged::begin(self.dir).map_err(self.unwritable()),
+                    Repair { detail, .. } => detail,
+                },
+                Err(PdError::Refused { kind: ErrorType::StoreTombstone, .. }) => {
+                    return Err(NodeError::Removed { store });
+                }
+                Err(error) => error.to_string(),
+            };
+            if told.as_ref() != Some(&detail) {
                 warn!(self.logger, "{waits}"; "state" => &detail);
                 self.starting.wait_for(format!("{waits}: {detail}"));
-                told = detail;
+                told = Some(detail);
             }
             sleep(PAUSE).await;
         }
@@ -150,7 +206,8 @@ impl Rebuilder {
             let dir = self.dir.clone();
             server.has_diverged = spawn_blocking(move || !damaged::diverged(&dir).is_empty()).await.unwrap_or(true);
         }
-        if server.has_moved && soundness.damage.is_none() && self.started.elapsed() >= SETTLING {
+        let is_sound = soundness.damage.is_none() && soundness.suspicion.is_none();
+        if server.has_moved && is_sound && self.started.elapsed() >= SETTLING {
             let (dir, ident, address, logger) =
                 (self.dir.clone(), self.ident, server.address.clone(), self.logger.clone());
             let noted = spawn_blocking(move || note_identity(&dir, ident, &address, &logger)).await;

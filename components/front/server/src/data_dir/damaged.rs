@@ -15,7 +15,7 @@ use super::identity::{self, Identity};
 const FOLDER: &str = "damaged";
 
 /// What belongs to the store. The role, the users and the other stores' addresses belong to the server, and stay.
-const ENTRIES: [&str; 6] = [identity::NAME, "log", "state", "snapshots", "SCRUB", "DAMAGED"];
+const ENTRIES: [&str; 8] = [identity::NAME, "log", "state", "snapshots", "SCRUB", "DAMAGED", "HEALED", "READ_ERROR"];
 
 fn moving(dir: &Path) -> PathBuf {
     dir.join(FOLDER).join("moving")
@@ -104,7 +104,7 @@ mod tests {
         let identity = Identity { ident, address: "a:1".to_owned() };
         identity.write(dir).unwrap();
         ["log", "state", "snapshots"].iter().for_each(|name| fs::create_dir(dir.join(name)).unwrap());
-        ["state/1.sst", "SCRUB", "DAMAGED", "DIVERGED-4-5", "POLICY"]
+        ["state/1.sst", "SCRUB", "DAMAGED", "HEALED", "READ_ERROR", "DIVERGED-4-5", "POLICY"]
             .iter()
             .for_each(|name| fs::write(dir.join(name), "bytes").unwrap());
         identity

@@ -19,6 +19,7 @@ pub(super) enum Cause {
     Copy,
     Removed,
     Damage,
+    FailedRead,
     Other,
 }
 
@@ -98,7 +99,11 @@ impl StoreObserver for NodeObserver {
     fn store_failed(&self, error: &StoreError) {
         self.observers.iter().for_each(|observer| observer.store_failed(error));
         self.setback.get_or_init(|| Setback::of_store(error));
-        self.cause.get_or_init(|| if is_store_damage(error) { Cause::Damage } else { Cause::Other });
+        self.cause.get_or_init(|| match error.of_engine() {
+            _ if is_store_damage(error) => Cause::Damage,
+            Some(error) if error.is_failed_read() => Cause::FailedRead,
+            _ => Cause::Other,
+        });
         self.failure.send_replace(Some(format!("{} ({})", error, error.code())));
     }
 }

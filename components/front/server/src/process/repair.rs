@@ -3,14 +3,14 @@
 use std::path::Path;
 
 use coordinator::discovery::HostedError;
-use engine::{Damage, DamageKind, Disk};
+use engine::{Damage, DamageKind, Disk, SectorWatch};
 use observe::Registry;
 use slog::{Logger, warn};
 use snapshot::DataDisk;
 
 use super::observer::Cause;
 use super::store::StoreNode;
-use crate::cluster::rebuild::rebuild_requester;
+use crate::cluster::rebuild::{WhyShut, rebuild_requester};
 use crate::config::Config;
 use crate::data_dir::identity::Identity;
 use crate::data_dir::{copy, damaged};
@@ -55,8 +55,19 @@ impl StoreNode {
         let on_damage = if config.server.single { OnDamage::Report } else { on_damage };
         let start =
             |on_damage| Self::launch(config, on_damage, &Registry::new(), logger, on_wait, &|_, resolver| resolver);
+        let can_wait = || on_damage == OnDamage::Rebuild && rebuild_requester(dir).is_some();
         match start(on_damage) {
-            Err(error) if error.is_damage() && on_damage == OnDamage::Rebuild && rebuild_requester(dir).is_some() => {
+            Err(error) if error.is_failed_read() => {
+                let Ok(disk) = DataDisk::open(dir) else { return Err(error) };
+                let has_failed_before = disk.failed_read().is_some();
+                embed::engines::note_failed_read(&disk, &first_clause(&error), logger);
+                if has_failed_before && can_wait() {
+                    warn!(logger, "the store does not open, because a file cannot be read"; "reason" => %error);
+                    return start(OnDamage::StayShut);
+                }
+                Err(error)
+            }
+            Err(error) if error.is_damage() && can_wait() => {
                 let Ok(disk) = DataDisk::open(dir) else { return Err(NodeError::Damaged(Box::new(error))) };
                 if disk.damage().is_some() {
                     warn!(logger, "the damaged store does not open"; "reason" => %error);
@@ -80,31 +91,35 @@ impl StoreNode {
     /// What follows the store's [`failure`](Self::failure).
     pub fn after_failure(&self, config: &Config) -> AfterFailure {
         let dir = &config.server.data_dir;
-        let role = &self.started.role;
-        let damage = self.handle().engines().disk.damage();
-        let can_wait =
-            damage.is_some_and(|damage| damage.kind == DamageKind::Unreadable) && rebuild_requester(dir).is_some();
-        match role.observer.cause() {
+        let disk = &self.handle().engines().disk;
+        let can_wait = rebuild_requester(dir).is_some();
+        let is_marked = disk.damage().is_some_and(|damage| damage.kind == DamageKind::Unreadable);
+        // With either file no compaction runs, so the store may last, and vote. It gets one such try.
+        let next = if self.handle().soundness().is_held_since_start { OnDamage::StayShut } else { OnDamage::Rebuild };
+        match self.started.role.observer.cause() {
             Some(Cause::Copy) => AfterFailure::ExitForGood,
             _ if config.server.single => AfterFailure::Exit,
             _ if damaged::has_begun(dir) => AfterFailure::Start(OnDamage::Rebuild),
             // After that, because a rebuild ends with the removal of the old store.
             Some(Cause::Removed) => AfterFailure::ExitForGood,
-            // With the mark no compaction runs, so the store may last, and vote. It gets one such try.
-            Some(Cause::Damage) if can_wait && !role.was_damaged => AfterFailure::Start(OnDamage::Rebuild),
-            Some(Cause::Damage) if can_wait => AfterFailure::Start(OnDamage::StayShut),
+            Some(Cause::Damage) if can_wait && is_marked => AfterFailure::Start(next),
+            Some(Cause::FailedRead) if can_wait && disk.failed_read().is_some() => AfterFailure::Start(next),
             _ => AfterFailure::Exit,
         }
     }
 }
 
 /// What a store says when it must not open its engines, and can ask for the permit instead.
-pub(super) fn shut_store(dir: &Path, on_damage: OnDamage) -> Option<(Identity, Damage, DataDisk)> {
+pub(super) fn shut_store(dir: &Path, on_damage: OnDamage) -> Option<(Identity, WhyShut, DataDisk)> {
     let identity = rebuild_requester(dir).filter(|_| on_damage != OnDamage::Report && !damaged::has_begun(dir))?;
     let disk = DataDisk::open(dir).ok().filter(|disk| !disk.is_banned())?;
-    let damage =
-        disk.damage().filter(|damage| damage.kind == DamageKind::WentBack || on_damage == OnDamage::StayShut)?;
-    Some((identity, damage, disk))
+    let reason = match disk.damage() {
+        Some(damage) if damage.kind == DamageKind::WentBack => WhyShut::Damage(damage),
+        _ if on_damage != OnDamage::StayShut => return None,
+        Some(damage) => WhyShut::Damage(damage),
+        None => WhyShut::FailedRead(disk.failed_read()?, SectorWatch::default()),
+    };
+    Some((identity, reason, disk))
 }
 
 /// Marks the directory if the error says that it has lost against another one (C15), and names the directory.

@@ -79,8 +79,6 @@ pub struct StoreRole {
     etcd_address: Option<String>,
     etcd: Option<ServingEtcd>,
     pub(super) observer: Arc<NodeObserver>,
-    /// Whether the directory had the file `DAMAGED` at the start.
-    pub(super) was_damaged: bool,
 }
 
 impl StoreNode {
@@ -245,16 +243,17 @@ async fn start(
         let _refusing = refusing.map_err(|source| NodeError::Listen { address: ports.address.clone(), source })?;
         let steps =
             Shut { dir: data_dir, address: &ports.address, config: pd_config.clone(), starting: &starting, logger };
-        if let Some((identity, damage, disk)) = shut {
-            steps.await_permit(&identity, damage, &disk).await?;
+        if let Some((identity, reason, disk)) = shut {
+            steps.await_permit(&identity, reason, &disk).await?;
         }
-        steps.set_aside().await?;
+        if damaged::has_begun(data_dir) {
+            steps.set_aside().await?;
+        }
     }
     starting.wait_for("the store opens its data");
     let api = config.api().kind();
     let engines = claim_engines(NodeRole::Store, api.unwrap_or(ClusterKind::Open), config, logger)?;
     let description = describe(config, &ports.address, &ports.status_address, started);
-    let was_damaged = engines.disk.damage().is_some();
     let cluster = AdminClient::new([own, endpoints].concat(), STATUS_TIMEOUT).secured(security.clone());
     let watch = Arc::new(Watch::new(&cluster, {
         let addresses = Arc::clone(&addresses);
@@ -503,17 +502,7 @@ async fn start(
         running,
         failed,
         logger,
-        role: StoreRole {
-            store: handle,
-            hosted,
-            services,
-            readiness,
-            transactions,
-            etcd_address,
-            etcd,
-            observer,
-            was_damaged,
-        },
+        role: StoreRole { store: handle, hosted, services, readiness, transactions, etcd_address, etcd, observer },
     })
 }
 

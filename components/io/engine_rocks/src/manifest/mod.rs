@@ -26,7 +26,7 @@ use slog::Logger;
 use self::contents::Contents;
 pub(crate) use self::reach::ManifestNotes;
 use self::scan::{End, Scan};
-use crate::error::Engine;
+use crate::error::{Engine, failed_read};
 use crate::records::for_each_block;
 
 /// RocksDB's file with the name of the manifest.
@@ -102,7 +102,8 @@ impl Manifest {
 
 /// Number and path of the manifest in use; `None` when `CURRENT` holds something else.
 fn current(directory: &Path) -> io::Result<Option<(u64, PathBuf)>> {
-    let text = fs::read(directory.join(CURRENT))?;
+    let path = directory.join(CURRENT);
+    let text = fs::read(&path).map_err(|error| failed_read(&path, error))?;
     let name = std::str::from_utf8(&text).ok().and_then(|text| text.strip_suffix('\n'));
     Ok(name.and_then(|name| Some((name.strip_prefix("MANIFEST-")?.parse().ok()?, directory.join(name)))))
 }

@@ -11,6 +11,8 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
+use crate::error::failed_read;
+
 use self::crc32c::{bits_behind, crc32c};
 
 pub(crate) const BLOCK_BYTES: usize = 32 << 10;
@@ -52,11 +54,12 @@ impl Part {
 
 /// Reads a file block by block. All but the last one are full.
 pub(crate) fn for_each_block(path: &Path, mut take: impl FnMut(&[u8])) -> io::Result<()> {
-    let mut file = File::open(path)?;
+    let failed = |error| failed_read(path, error);
+    let mut file = File::open(path).map_err(failed)?;
     let mut block = Vec::with_capacity(BLOCK_BYTES);
     loop {
         block.clear();
-        file.by_ref().take(BLOCK_BYTES as u64).read_to_end(&mut block)?;
+        file.by_ref().take(BLOCK_BYTES as u64).read_to_end(&mut block).map_err(failed)?;
         take(&block);
         if block.len() < BLOCK_BYTES {
             return Ok(());

@@ -64,7 +64,8 @@ pub enum RepairChange {
 pub struct RepairStatus {
     /// The damage that the store has or had.
     pub damage: Damage,
-    /// The state: `draining`, `scrubbing`, `rebuilding`, `waiting`, `needs-operator`, `rebuilt` or `drained`.
+    /// The state: `suspected`, `draining`, `scrubbing`, `rebuilding`, `waiting`, `needs-operator`, `rebuilt` or
+    /// `drained`.
     pub state: &'static str,
     /// The finding, followed by the remedies in words.
     pub detail: String,

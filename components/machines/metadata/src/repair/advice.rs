@@ -4,16 +4,22 @@ use std::time::Duration;
 
 use placement::Obstacle;
 use proto::coordinator::Damage;
+use proto::coordinator::suspicion::Left;
 use types::remedy::{Advice, Condition};
-use types::{Remedy, StoreId};
+use types::{Remedy, StoreId, level};
 
 use super::step::Step;
 use super::{Case, Facts, Repairs};
-use crate::contract::config::Admission;
 use crate::contract::repair::RepairStatus;
 
 /// The page for a repair that no known step advances.
 const PAGE: &str = "docs/reference/failures.md#a-rebuild";
+
+/// The page for a store that suspects damage.
+const SUSPICION_PAGE: &str = "docs/reference/failures.md#suspected-damage";
+
+/// A network disk that fails for a while is back within this time.
+const OUTAGE_TIME: Duration = Duration::from_secs(900);
 
 /// The time for a step that takes a few heartbeats, or a start of a server.
 const STEP_TIME: Duration = Duration::from_secs(120);
@@ -30,7 +36,9 @@ impl RepairStatus {
 impl Step {
     fn state(&self) -> &'static str {
         match self {
-            Self::OnlyReports
+            Self::Suspected(_) => "suspected",
+            Self::Alone
+            | Self::OnlyReports
             | Self::NeedsUpgrade
             | Self::NeedsOrder(_)
             | Self::NeedsRemoval(_)
@@ -51,6 +59,14 @@ impl Step {
     /// Returns what happens to the store, or why nothing happens. These words give no advice.
     fn finding(&self) -> String {
         match self {
+            Self::Suspected(Some(Left::ScrubBytes(_))) => {
+                "it checks all its files, and heals if they are whole".to_owned()
+            }
+            Self::Suspected(Some(Left::Seconds(_))) => {
+                "the rest of its disk works, so this file counts as damaged if it fails for ten minutes".to_owned()
+            }
+            Self::Suspected(None) => "its whole disk may be away, and that is no damage".to_owned(),
+            Self::Alone => "it is the only server, so only a backup has its unreadable keys".to_owned(),
             Self::OnlyReports => "it cannot rebuild itself, so another store must take its replicas".to_owned(),
             Self::NeedsUpgrade => "a rebuild needs the end of the upgrade".to_owned(),
             Self::NeedsOrder(reason) => reason.clone(),
@@ -78,13 +94,6 @@ impl Step {
 impl Repairs {
     /// Returns the status of a damaged store that is at a step.
     pub(super) fn status_at(&self, facts: Facts<'_>, store: StoreId, case: &Case, step: &Step) -> RepairStatus {
-        // This server refuses other stores. They would not help either, because no replica has the damaged keys.
-        if facts.admission == Some(Admission::Closed) {
-            let finding = "it has the only copy of its keys. If the damage stays, keep its directory, and restore a backup \
-                           into a new cluster";
-            let restore = Remedy::inspect("docs/backup.md#restore-a-backup");
-            return RepairStatus::new(&case.damage, step.state(), finding.to_owned(), vec![restore]);
-        }
         let mut remedies = self.remedies(facts, store, case, step);
         if remedies.is_empty() {
             remedies.push(Remedy::inspect(PAGE));
@@ -98,6 +107,20 @@ impl Repairs {
         let others_suffice = || meta.check_others_suffice(placement, at.now, store).is_ok();
         let starts = || placement.starts_of_others(at.now, store);
         match step {
+            Step::Suspected(Some(Left::ScrubBytes(left))) => {
+                vec![Remedy::wait("the bytes that it must read", *left, STEP_TIME)]
+            }
+            Step::Suspected(Some(Left::Seconds(left))) => {
+                let can_rebuild = case.server.is_some() && meta.level.reached >= level::REBUILD;
+                let takes_order = can_rebuild && self.check_members(facts, store).is_ok();
+                let order = takes_order.then(|| order(facts, store, case));
+                [Remedy::wait("the seconds until then", *left, STEP_TIME)]
+                    .into_iter()
+                    .chain(order.into_iter().flatten())
+                    .collect()
+            }
+            Step::Suspected(None) => vec![Remedy::wait("its disk", 1, OUTAGE_TIME), Remedy::inspect(SUSPICION_PAGE)],
+            Step::Alone => vec![Remedy::inspect("docs/backup.md#restore-a-backup")],
             Step::OnlyReports if is_leaving => placement.drain_remedies(at.now, store),
             Step::OnlyReports if others_suffice() => vec![Remedy::run(&format!("store remove {store}"))],
             Step::OnlyReports => vec![placement.addition_like(store)],

@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use placement::Placement;
-use proto::coordinator::{Damage, Inquiry, Repair, Server, Soundness};
+use proto::coordinator::{Damage, Inquiry, Repair, Server, Soundness, Suspicion};
 use proto::pdpb::StoreStats;
 use types::{Instant, Remedy, StoreId, Term, planted};
 
@@ -71,6 +71,8 @@ impl Facts<'_> {
 #[derive(Debug)]
 struct Case {
     damage: Damage,
+    /// Present while the store only suspects the damage (H2).
+    suspicion: Option<Suspicion>,
     /// What the store's server says about itself. `None` if the store cannot rebuild itself, and only reports its
     /// damage.
     server: Option<Server>,
@@ -104,17 +106,26 @@ impl Repairs {
     ) -> Repair {
         let Facts { at: Moment { now, .. }, meta, .. } = facts;
         let store = StoreId(stats.store_id);
-        let Soundness { damage, proof, server } = soundness;
+        let Soundness { damage, proof, server, suspicion } = soundness;
         let set_aside: Vec<StoreId> =
             server.iter().flat_map(|server| &server.set_aside).copied().map(StoreId).collect();
         if let Some(evidence) = proof.and_then(|proof| Evidence::of(proof, term, now)) {
             self.evidence.insert(store, evidence);
         }
         let (since, told) = self.cases.remove(&store).map_or((now, now), |case| (case.since, case.told));
-        if let Some(damage) = damage {
+        let suspicion = suspicion.filter(|_| damage.is_none());
+        if let Some(damage) = damage.or_else(|| suspicion.as_ref().map(suspected_damage)) {
             let has_room = has_room(facts, stats);
-            let mut case =
-                Case { damage: bounded(&damage), server, has_room, since, heard: now, told, step: Step::Drain };
+            let mut case = Case {
+                damage: bounded(&damage),
+                suspicion,
+                server,
+                has_room,
+                since,
+                heard: now,
+                told,
+                step: Step::Drain,
+            };
             case.step = self.next_step(facts, store, &case);
             if case.step == Step::Rebuild {
                 case.told = now;
@@ -154,7 +165,14 @@ impl Repairs {
             // A store that has begun its rebuild sends no further heartbeat. So a store that still reports long after
             // it was told to rebuild has not begun.
             case.heard.since(case.told) > DISCONNECTED_AFTER
-                && matches!(case.step, Step::NeedsOrder(_) | Step::NeedsServer(_) | Step::After(_) | Step::NoQuorum(_))
+                && matches!(
+                    case.step,
+                    Step::Suspected(_)
+                        | Step::NeedsOrder(_)
+                        | Step::NeedsServer(_)
+                        | Step::After(_)
+                        | Step::NoQuorum(_)
+                )
         };
         self.cases.get(&store).is_some_and(is_stuck) && self.cases.values().any(|case| case.step == Step::Behind(store))
     }
@@ -201,6 +219,11 @@ impl Case {
     fn is_silent(&self, now: Instant) -> bool {
         now.since(self.heard) > DISCONNECTED_AFTER
     }
+}
+
+/// Returns the damage that a suspicion stands for.
+fn suspected_damage(suspicion: &Suspicion) -> Damage {
+    Damage { kind: "unreadable".to_owned(), cause: suspicion.cause.clone() }
 }
 
 /// Returns whether the store's disk has room for a new store with all replicas, while the old data stay on that disk.

@@ -9,15 +9,22 @@
 //! person must do first: add a server.
 
 use placement::{Drain, Obstacle};
+use proto::coordinator::suspicion::Left;
 use proto::coordinator::{Damage, Server};
 use types::{RegionId, StoreId, level, planted};
 
 use super::{BRAKE, Case, Facts, Repairs};
+use crate::contract::config::Admission;
 use crate::contract::repair::RepairChange;
 
 /// The next action for a damaged store, or the reason why its repair waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Step {
+    /// The store has no verdict on its failure yet, so only an order begins a repair. The value is what the verdict
+    /// waits for.
+    Suspected(Option<Left>),
+    /// The store is a whole cluster (`--single`), so no other store has its keys.
+    Alone,
     /// The store cannot rebuild itself, because it is embedded or cannot move its files.
     OnlyReports,
     /// The cluster's level (its cluster version, which gates features) is too low for rebuilds.
@@ -58,6 +65,14 @@ pub(super) enum Step {
 impl Repairs {
     pub(super) fn next_step(&self, facts: Facts<'_>, store: StoreId, case: &Case) -> Step {
         let Facts { meta, placement, .. } = facts;
+        if let Some(suspicion) = &case.suspicion
+            && !meta.rebuilds.get(&store).is_some_and(|rebuild| rebuild.is_ordered)
+        {
+            return Step::Suspected(suspicion.left);
+        }
+        if facts.admission == Some(Admission::Closed) {
+            return Step::Alone;
+        }
         let Some(server) = &case.server else { return Step::OnlyReports };
         if meta.level.reached < level::REBUILD {
             return Step::NeedsUpgrade;
@@ -199,7 +214,7 @@ impl Step {
     /// only a command.
     pub(super) fn has_way(&self) -> bool {
         let lacks_members = matches!(self, Self::NeedsServer(_) | Self::After(_) | Self::Unheard | Self::NoQuorum(_));
-        !lacks_members && !matches!(self, Self::OnlyReports | Self::NeedsUpgrade)
+        !lacks_members && !matches!(self, Self::Suspected(_) | Self::Alone | Self::OnlyReports | Self::NeedsUpgrade)
     }
 
     pub(super) fn needs_proofs(&self) -> bool {

@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use placement::RegionReport;
-use proto::coordinator::{Damage, Proof, Quorum, Repair, Server, Soundness};
+use proto::coordinator::suspicion::Left;
+use proto::coordinator::{Damage, Proof, Quorum, Repair, Server, Soundness, Suspicion};
 use proto::pdpb::StoreStats;
 use types::{KeyRange, Peer, PeerRole, RegionDescriptor, RegionEpoch, StoreId, StoreState, Term, level};
 
@@ -29,7 +30,7 @@ struct Cluster {
 
 fn stats(store_id: u64, address: u64, damage: Option<Damage>, set_aside: &[u64]) -> StoreStats {
     let server = Server { address: description(address).address, set_aside: set_aside.to_vec(), ..Server::default() };
-    let soundness = Some(Soundness { damage, proof: None, server: Some(server) });
+    let soundness = Some(Soundness { damage, server: Some(server), ..Soundness::default() });
     let (capacity, available, used_size) = (10 * GIB, 8 * GIB, 2 * GIB);
     StoreStats { store_id, capacity, available, used_size, region_count: 1, soundness, ..StoreStats::default() }
 }
@@ -173,6 +174,29 @@ impl Cluster {
         assert!(self.report(stats(4, 3, None, &[3])).replaced.is_empty());
         assert_eq!(self.state(3), StoreState::Offline);
     }
+}
+
+#[test]
+fn a_suspicion_waits_for_an_order_and_its_end_ends_the_order() {
+    let mut cluster = Cluster::new();
+    let suspicion = Some(Suspicion { cause: "12.sst".to_owned(), left: Some(Left::Seconds(590)) });
+    let suspects = |cluster: &mut Cluster, suspicion| {
+        let soundness = cluster.damaged.soundness.as_mut().unwrap();
+        (soundness.damage, soundness.suspicion) = (None, suspicion);
+    };
+    suspects(&mut cluster, suspicion.clone());
+    assert!(!cluster.run(5));
+    cluster.shows(3, "suspected", "store rebuild 3");
+    let remedies = cluster.bench.view().repair(3.into()).unwrap().remedies;
+    assert!(matches!(remedies[0], types::Remedy::Wait { left: 590, .. }), "{remedies:?}");
+    cluster.order(3).unwrap();
+    assert!(cluster.run(5));
+
+    suspects(&mut cluster, None);
+    assert!(!cluster.run(2));
+    assert!(cluster.bench.view().repair(3.into()).is_none());
+    suspects(&mut cluster, suspicion);
+    assert!(!cluster.run(5), "the order has ended with the first suspicion");
 }
 
 #[test]

@@ -13,6 +13,9 @@ use crate::poll::Poll;
 /// The state of a store that has taken the place of a damaged one.
 const REBUILT: &str = "rebuilt";
 
+/// The state of a store that has no verdict on its failure yet.
+const SUSPECTED: &str = "suspected";
+
 /// The coordinator hears of a confirmed damage within this time.
 const REPORT_TIME: Duration = Duration::from_secs(60);
 
@@ -50,8 +53,11 @@ fn damaged(poll: &Poll, store: &Store) -> Option<Problem> {
     let of = if regions.is_empty() { String::new() } else { format!(" in {}", name("region", &regions)) };
     let wait = |what, time| vec![Remedy::wait(what, 1, time), Remedy::inspect(Kind::StoreDamaged.page())];
     let (is, next, steps) = match repair {
-        Some(repair) => ("is damaged", repair.finding.as_deref().unwrap_or(&repair.detail), repair.remedies.clone()),
-        None if own.is_some_and(|own| own.is_shut) => {
+        Some(repair) => {
+            let is = if repair.state == SUSPECTED { "may be damaged" } else { "is damaged" };
+            (is, repair.finding.as_deref().unwrap_or(&repair.detail), repair.remedies.clone())
+        }
+        None if own.is_some_and(|own| own.is_shut && own.is_lasting) => {
             ("is damaged", "it stays shut, and its rebuild needs a quorum without it", steps::reach_all(poll))
         }
         None if own.is_some_and(|own| own.is_lasting) => (
@@ -65,10 +71,9 @@ fn damaged(poll: &Poll, store: &Store) -> Option<Problem> {
             wait("its next tries", VERDICT_TIME),
         ),
     };
-    let mut text = format!("Store {id} {is}{of}: {}. {}.", cause.trim_end_matches('.'), capital(next));
-    if own.is_some_and(|own| own.is_lasting && !own.is_shut) {
-        text += " A damaged store does not compact its files, so its disk fills up.";
-    }
+    let is_held = own.is_some_and(|own| !own.is_shut && (own.is_lasting || repair.is_some()));
+    let cost = if is_held { " It does not compact meanwhile, so its disk fills." } else { "" };
+    let text = format!("Store {id} {is}{of}: {}.{cost} {}.", cause.trim_end_matches('.'), capital(next));
     Some(Problem::of_store(Kind::StoreDamaged, id, text, steps).of_regions(&regions))
 }
 

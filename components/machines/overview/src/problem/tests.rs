@@ -445,7 +445,12 @@ fn a_damaged_store_is_named_with_its_next_step() {
     assert!(text(false, Value::Null).starts_with("Store 3 cannot read its data in region 9: bad 000012.sst. It tries"));
     assert!(text(true, Value::Null).contains("replace it"));
     let repair = json!({ "cause": "bad 000012.sst", "state": "scrubbing", "detail": "it waits" });
-    assert!(text(true, repair).starts_with("Store 3 is damaged in region 9: bad 000012.sst. It waits. "));
+    assert_eq!(
+        text(true, repair),
+        "Store 3 is damaged in region 9: bad 000012.sst. It does not compact meanwhile, so its disk fills. It waits. \
+         See docs/failures.md#a-stores-disk-is-damaged-or-lost."
+    );
+    assert!(text(false, json!({ "state": "suspected" })).starts_with("Store 3 may be damaged in region 9"));
 
     let mut poll = proven();
     poll.stores[2].repair = serde_json::from_value(json!({ "state": "rebuilt", "detail": "check its disk" })).unwrap();

@@ -261,7 +261,8 @@ impl Cell {
 impl Inner {
     fn is_planned(&self, error: &StoreError) -> bool {
         self.has_gone_back && matches!(error, StoreError::WentBack { .. })
-            || self.has_damage && error.of_engine().is_some_and(EngineError::is_damaged_file)
+            || self.has_damage
+                && error.of_engine().is_some_and(|error| error.is_damaged_file() || error.is_failed_read())
     }
 
     fn draw_sync(&mut self) -> Duration {

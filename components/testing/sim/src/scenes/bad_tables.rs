@@ -47,6 +47,20 @@ impl StagedCluster<'_> {
         self.until("the disk records its damage", |simulation| simulation.world.nodes[node].disk.damage().is_some())
     }
 
+    /// Lets a long time pass, in steps that are shorter than the bound of one wait.
+    fn pass_minutes(&mut self, minutes: u32) -> Played {
+        (0..3 * minutes).try_for_each(|_| self.pass(Duration::from_secs(20)))
+    }
+
+    /// Lets a compaction stop the store, and waits for its next start.
+    fn stop_by_compaction(&mut self, node: usize) -> Played {
+        self.simulation.world.nodes[node].cell.expect_damage();
+        self.compact(node)?;
+        self.until("the store runs again", |simulation| simulation.world.nodes[node].running().is_some())?;
+        self.simulation.world.nodes[node].cell.calm_disk();
+        Ok(())
+    }
+
     /// Flushes so often that a compaction is due.
     fn compact(&mut self, node: usize) -> Played {
         (0..6).try_for_each(|_| {
@@ -134,11 +148,11 @@ pub(super) fn only_reads_see_the_damage(stage: &mut StagedCluster<'_>) -> Played
     stage.await_record(0)
 }
 
-/// A disk gives errors for a while. That is no damage.
+/// A whole disk gives errors for many minutes. That is no damage.
 pub(super) fn read_errors_pass(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_with_bad_tables(&[0], TableFault::Io)?;
     stage.require_values(&KEYS)?;
-    stage.pass(CONFIRMATION)?;
+    stage.pass_minutes(11)?;
     let found = stage.soundness(0);
     require(found.damage.is_none() && !found.unreadable.is_empty(), "the store must only report the errors", found)?;
     stage.simulation.heal();
@@ -147,7 +161,7 @@ pub(super) fn read_errors_pass(stage: &mut StagedCluster<'_>) -> Played {
     stage.pass(Duration::from_secs(3))?;
     stage.require_values(&KEYS)?;
     let found = (stage.leader(b"b")?.0, stage.soundness(0));
-    require(found.0 == 0 && found.1.unreadable.is_empty(), "the store must lead again", found)
+    require(found.0 == 0 && found.1.unreadable.is_empty() && !found.1.is_in_doubt(), "the store must lead again", found)
 }
 
 /// No client reads a follower's table.
@@ -162,11 +176,38 @@ pub(super) fn the_scrub_finds_a_cold_table(stage: &mut StagedCluster<'_>) -> Pla
 /// A compaction is the first to read the table. The store stops once.
 pub(super) fn a_compaction_meets_damage(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_with_bad_tables(&[2], TableFault::Corruption)?;
-    stage.simulation.world.nodes[2].cell.expect_damage();
-    stage.compact(2)?;
+    stage.stop_by_compaction(2)?;
     stage.await_record(2)?;
-    stage.until("the store runs again", |simulation| simulation.world.nodes[2].running().is_some())?;
-    stage.simulation.world.nodes[2].cell.calm_disk();
     stage.compact(2)?;
+    stage.require_values(&KEYS)
+}
+
+/// A compaction is the first to read a bad sector. The store stops once. Ten minutes later it is damaged.
+pub(super) fn a_compaction_meets_a_bad_sector(stage: &mut StagedCluster<'_>) -> Played {
+    stage.open_with_bad_tables(&[2], TableFault::BadSector)?;
+    stage.stop_by_compaction(2)?;
+    stage.compact(2)?;
+    stage.pass_minutes(9)?;
+    let found = stage.soundness(2);
+    require(found.damage.is_none() && found.suspicion.is_some(), "nine minutes are no proof", found)?;
+    stage.pass_minutes(2)?;
+    require(stage.soundness(2).damage.is_some(), "a bad sector is damage", stage.soundness(2))?;
+    stage.restart(2)?;
+    stage.pass(CONFIRMATION)?;
+    require(stage.soundness(2).damage.is_some(), "a restart must not begin the wait anew", stage.soundness(2))?;
+    stage.require_values(&KEYS)
+}
+
+/// Three compactions read a whole table wrongly, each a single time. A scrub removes the first two marks.
+pub(super) fn compactions_read_wrongly(stage: &mut StagedCluster<'_>) -> Played {
+    stage.open_with_bad_tables(&[], TableFault::WrongRead)?;
+    for (stays, healings) in [(false, 1), (false, 2), (true, 2)] {
+        stage.simulation.world.nodes[2].disk.set_bad_table(Some((KeyRange::all(), TableFault::WrongRead)));
+        stage.stop_by_compaction(2)?;
+        stage.pass(CONFIRMATION)?;
+        let disk = &stage.simulation.world.nodes[2].disk;
+        let found = (disk.damage().is_some(), stage.soundness(2).is_in_doubt(), disk.healings());
+        require(found == (stays, stays, healings), "only the third mark must stay", found)?;
+    }
     stage.require_values(&KEYS)
 }

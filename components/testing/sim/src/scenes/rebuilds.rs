@@ -130,6 +130,38 @@ pub(super) fn a_damaged_store_has_a_spare(stage: &mut StagedCluster<'_>) -> Play
     require(loss.is_none(), "the store must only be drained", loss)
 }
 
+/// A store has a bad sector, and a fourth store is there. Nothing moves in the first minutes, but an order is taken.
+pub(super) fn a_bad_sector_beside_a_spare_waits_for_an_order(stage: &mut StagedCluster<'_>) -> Played {
+    stage.open_rebuilding()?;
+    let world = &mut stage.simulation.world;
+    let keys = KeyRange::new(key::encode(b"w"), key::encode(b"y"));
+    world.nodes[DAMAGED].disk.set_bad_table(Some((keys, TableFault::BadSector)));
+    rebuilds::note_damage(world, DAMAGED);
+    world.run(DAMAGED, true, |running, _| running.stepper.handle().scrub_within(Duration::ZERO))?;
+    stage.join()?;
+    stage.pass(3 * STALE)?;
+    let found = state(&stage.simulation.world, DAMAGED);
+    require(found == Some("suspected"), "a suspicion must begin no repair", found)?;
+    let order = Change::RebuildStore { store: stage.simulation.world.nodes[DAMAGED].store, reply: Reply::new(drop) };
+    stage.simulation.world.tell_operator(|coordinator| coordinator.request(order))?;
+    stage.await_world("the store is set aside", |world| world.nodes[DAMAGED].loss.is_some())?;
+    stage.end_whole()
+}
+
+/// A store starts with the file `DAMAGED`, but all its files are whole. A fourth store is there.
+pub(super) fn a_mark_without_damage_begins_no_repair(stage: &mut StagedCluster<'_>) -> Played {
+    stage.open_rebuilding()?;
+    stage.join()?;
+    stage.settle()?;
+    let damage = Damage { kind: DamageKind::Unreadable, cause: "a missing file".to_owned() };
+    stage.simulation.world.nodes[DAMAGED].disk.mark_damaged(&damage).map_err(|error| error.to_string())?;
+    stage.restart(DAMAGED)?;
+    stage.pass(3 * STALE)?;
+    let world = &stage.simulation.world;
+    let found = (state(world, DAMAGED), world.nodes[DAMAGED].disk.damage(), peers(world, DAMAGED) > 0);
+    require(found == (None, None, true), "the store must heal, and keep its replicas", found)
+}
+
 /// A store whose disk has gone back never opens again, and only asks for the permit.
 pub(super) fn a_shut_store_is_rebuilt(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_rebuilding()?;

@@ -7,11 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use coordinator::api::convert;
-use engine::{Damage, Disk, StoreIdent};
+use engine::{Damage, Disk, MAX_HEALINGS, StoreIdent};
 use metadata::{Reply, Request, StoreAnswer};
 use node::agent::{Answer, Call, Outcome};
 use parking_lot::Mutex;
 use proto::coordinator::{Repair, Server};
+use store::Soundness;
 use types::{Instant, StoreId};
 
 use super::{World, Wrong};
@@ -39,9 +40,16 @@ pub(crate) struct Rebuilds {
     reported: BTreeMap<StoreId, (Instant, Option<Duration>)>,
 }
 
-/// A store finds damage.
+/// A store finds damage, and has done so too often for a scrub to remove the mark (H2).
 pub(crate) fn mark(world: &mut World, at: usize, damage: &Damage) {
-    world.nodes[at].disk.mark_damaged(damage).expect("a disk in memory takes the mark");
+    let disk = &world.nodes[at].disk;
+    let healed = (0..MAX_HEALINGS).try_for_each(|_| disk.mark_damaged(damage).and_then(|()| disk.heal()));
+    healed.and_then(|()| disk.mark_damaged(damage)).expect("a disk in memory takes the mark");
+    note_damage(world, at);
+}
+
+/// A store's damage begins now. Only later scrubs count for its permit.
+pub(crate) fn note_damage(world: &mut World, at: usize) {
     world.rebuilds.damaged_at.insert(world.nodes[at].store, world.now);
 }
 
@@ -67,7 +75,8 @@ pub(crate) fn hear(world: &mut World, at: usize, outcome: &Outcome) -> Result<()
 /// A store with shut engines asks for the permit, until it has it.
 pub(crate) fn request_rebuild(world: &mut World, at: usize, ident: StoreIdent) -> Result<(), Wrong> {
     let damage = world.nodes[at].disk.damage().expect("only a damaged store stays shut");
-    let stats = Box::new(convert::store_stats(&node::agent::rebuild_request(ident, damage, server(world, at))));
+    let found = Soundness { damage: Some(damage), ..Soundness::default() };
+    let stats = Box::new(convert::store_stats(&node::agent::rebuild_request(ident, found, server(world, at))));
     let answer: Arc<Mutex<Option<StoreAnswer>>> = Arc::default();
     let slot = Arc::clone(&answer);
     let reply = Reply::new(move |told| *slot.lock() = told.ok());

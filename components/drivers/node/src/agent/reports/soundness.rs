@@ -4,8 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::Awaits;
 use parking_lot::Mutex;
-use proto::coordinator::{Damage, Inquiry, Proof, Quorum, Server, Soundness};
+use proto::coordinator::suspicion::Left;
+use proto::coordinator::{Damage, Inquiry, Proof, Quorum, Server, Soundness, Suspicion};
 use proto::pdpb::StoreStats;
 use region::{Inspector, MemberStatus, RegionStatus, Role};
 use types::{LogIndex, RegionId, Responder};
@@ -29,13 +31,13 @@ pub(super) struct Proofs {
 impl Proofs {
     /// Whether the coordinator needs a heartbeat each second.
     pub(super) fn are_urgent(&self, env: &AgentEnv) -> bool {
-        self.is_asked || env.store.soundness().damage.is_some()
+        self.is_asked || env.store.soundness().is_in_doubt()
     }
 
     /// The part of the next heartbeat.
     pub(super) fn tell(&mut self, env: &AgentEnv) -> Option<Soundness> {
-        let damage = env.store.soundness().damage.map(message);
-        Some(Soundness { damage, proof: self.ready.take(), server: None }).filter(|told| *told != Soundness::default())
+        Some(Soundness { proof: self.ready.take(), ..findings(env.store.soundness()) })
+            .filter(|told| *told != Soundness::default())
     }
 
     /// Takes an answer of the coordinator.
@@ -47,6 +49,7 @@ impl Proofs {
         }
         let store = &env.store;
         let soundness = store.soundness();
+        let is_in_doubt = soundness.is_in_doubt();
         let within = Duration::from_millis(inquiry.scrub_within_ms);
         let differing = env.inbox.differing().findings().into_iter().map(|found| found.descriptor.id);
         let proof = Proof {
@@ -56,8 +59,8 @@ impl Proofs {
             quorums: Vec::new(),
         };
         // A scrub may take hours, and the regions are not woken before it counts.
-        if soundness.damage.is_some() || proof.scrubbed_ago_ms.is_none_or(|ago| ago > inquiry.scrub_within_ms) {
-            if soundness.damage.is_none() {
+        if is_in_doubt || proof.scrubbed_ago_ms.is_none_or(|ago| ago > inquiry.scrub_within_ms) {
+            if !is_in_doubt {
                 store.scrub_within(within);
             }
             self.ready = Some(proof);
@@ -107,16 +110,25 @@ impl Drop for Answers {
     }
 }
 
-fn message(damage: engine::Damage) -> Damage {
-    Damage { kind: damage.kind.name().to_owned(), cause: damage.cause }
+/// The part of a heartbeat that tells of the store's own damage.
+fn findings(store::Soundness { damage, suspicion, .. }: store::Soundness) -> Soundness {
+    let damage = damage.map(|damage| Damage { kind: damage.kind.name().to_owned(), cause: damage.cause });
+    let suspicion = suspicion.map(|engine::Suspicion { cause, awaits }| {
+        let left = match awaits {
+            Awaits::Scrub(bytes) => Some(Left::ScrubBytes(bytes)),
+            Awaits::Time(time) => Some(Left::Seconds(time.as_secs())),
+            Awaits::Disk => None,
+        };
+        Suspicion { cause, left }
+    });
+    Soundness { damage, suspicion, ..Soundness::default() }
 }
 
 /// The rebuild request: the heartbeat of a damaged store whose engines are shut. It only asks for the permit. A
 /// coordinator below [`level::REBUILD`](types::level::REBUILD) must never get it, because it would take the store for
 /// an empty one.
-pub fn rebuild_request(ident: engine::StoreIdent, damage: engine::Damage, server: Server) -> StoreStats {
-    let soundness =
-        Soundness { damage: Some(message(damage)), proof: None, server: Some(Server { is_shut: true, ..server }) };
+pub fn rebuild_request(ident: engine::StoreIdent, found: store::Soundness, server: Server) -> StoreStats {
+    let soundness = Soundness { server: Some(Server { is_shut: true, ..server }), ..findings(found) };
     StoreStats {
         store_id: ident.store.0,
         instance: ident.instance.0,

@@ -27,8 +27,14 @@ impl Starting {
     }
 
     /// Says which damage keeps the engines shut, or that none does any more. Without a quorum no coordinator tells it.
-    pub(crate) fn show_damage(&self, cause: Option<String>) {
-        *self.damage.lock() = cause.map(|cause| Damage { cause, is_lasting: true, is_shut: true, ..Damage::default() });
+    /// `found` has the cause, and whether the damage is confirmed.
+    pub(crate) fn show_damage(&self, found: Option<(&str, bool)>) {
+        *self.damage.lock() = found.map(|(cause, is_lasting)| Damage {
+            cause: cause.to_owned(),
+            is_lasting,
+            is_shut: true,
+            ..Damage::default()
+        });
     }
 
     /// Says what the start waits for from here on.

@@ -75,9 +75,9 @@ fn shown_garbage((garbage, stuck_for): (engine::BlobGarbage, Duration)) -> BlobG
     BlobGarbage { bytes: garbage.bytes, stuck_seconds: stuck_for.as_secs(), obstacle }
 }
 
-fn shown_damage(Soundness { damage, unreadable, cause, .. }: Soundness) -> Option<Damage> {
+fn shown_damage(Soundness { damage, suspicion, unreadable, cause, .. }: Soundness) -> Option<Damage> {
     let is_lasting = damage.is_some();
-    let cause = damage.map(|damage| damage.cause).or(cause)?;
+    let cause = damage.map(|damage| damage.cause).or(suspicion.map(|suspicion| suspicion.cause)).or(cause)?;
     Some(Damage { cause, is_lasting, is_shut: false, regions: unreadable.iter().map(|region| region.0).collect() })
 }
 
