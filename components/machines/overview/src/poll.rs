@@ -24,6 +24,8 @@ pub struct Poll {
     pub pd_error: Option<String>,
     /// Whether that error says that the caller lacks a right.
     pub is_denied: bool,
+    /// Whether that error says that no process answers at the caller's addresses.
+    pub is_unreachable: bool,
     /// What else the coordinator did not tell, and why.
     pub unanswered: Vec<(&'static str, String)>,
     /// How the coordinator's process is.

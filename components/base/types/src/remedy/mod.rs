@@ -33,7 +33,8 @@ pub enum Condition {
 
 /// One step against a problem. A step that cannot be undone always has a condition.
 ///
-/// Where `store` is `None`, the step is for the server that gives the advice.
+/// Where `store` is `None`, the step is for the server that gives the advice. In the advice of health, it is for the
+/// servers that were asked in vain.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
 #[serde(from = "json::Received", into = "json::Fields")]
 #[allow(missing_docs, reason = "the variants explain their fields")]

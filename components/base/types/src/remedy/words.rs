@@ -118,7 +118,7 @@ fn premise(remedy: &Remedy, condition: Condition) -> String {
 }
 
 fn one(store: Option<StoreId>) -> String {
-    store.map_or_else(|| "this server".to_owned(), |store| format!("store {store}"))
+    store.map_or_else(|| "the server".to_owned(), |store| format!("store {store}"))
 }
 
 /// Such as "stores 1, 2 and 3".

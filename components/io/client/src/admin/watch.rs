@@ -192,6 +192,7 @@ impl Poller {
             Err(error) => {
                 // The caller's own certificates are the likely cause, so the advice belongs to the problem.
                 poll.pd_error = Some(if let AskError::Tls { .. } = error { error.to_string() } else { error.cause() });
+                poll.is_unreachable = matches!(error, AskError::Unreachable { .. } | AskError::NoAnswer { .. });
                 poll.hosting = hosting.unwrap_or_default();
                 poll.coordinator = coordinator.unwrap_or_default();
                 // The coordinator's last state of these stores may be wrong by now.

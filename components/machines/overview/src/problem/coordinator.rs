@@ -55,7 +55,9 @@ fn outage(poll: &Poll, error: &str) -> Problem {
                 "The coordinator does not answer ({error}). Transactions and new clients wait, and no region is moved."
             )
         };
-        return Problem::new(Kind::PdSilent, text, []);
+        // No store's id may be known, so this start is for whatever should run at the caller's addresses.
+        let start = poll.is_unreachable.then_some(Remedy::Start { store: None });
+        return Problem::new(Kind::PdSilent, text, start.into_iter().chain([Remedy::inspect(Kind::PdSilent.page())]));
     }
     let voters: BTreeSet<u64> = hosting.voters.iter().copied().collect();
     let mut steps = steps::reach(poll, |store| voters.contains(&store.0));

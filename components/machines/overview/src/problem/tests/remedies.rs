@@ -80,7 +80,7 @@ fn each_remedy_has_its_json_and_its_words() {
     }
     let all = all.map(|(remedy, _)| remedy);
     let expected = [
-        "Run `raftyard ctl store evict 3`, or start store 3, or stop this server and keep its data.",
+        "Run `raftyard ctl store evict 3`, or start store 3, or stop the server and keep its data.",
         "If store 3 is lost for good, run `raftyard ctl store remove 3 --lost` (this cannot be undone).",
         "Bring back /data/log, or free 2.00 KiB on the disk of store 3.",
         "If its data are lost for good, start the server of store 3 with an empty data directory, and keep the old one aside.",
@@ -234,6 +234,14 @@ fn a_full_disk_asks_for_a_server_only_if_that_helps() {
     assert_eq!(acts(&single, Kind::DiskFull), "free-space delete-keys");
     join(&mut poll, 4, "store-4:1");
     assert_eq!(acts(&poll, Kind::DiskFull), "free-space delete-keys");
+}
+
+#[test]
+fn a_cluster_that_is_off_is_started() {
+    let mut poll = Poll { pd_error: Some("no server answers".to_owned()), ..Poll::default() };
+    assert_eq!(acts(&poll, Kind::PdSilent), "inspect");
+    poll.is_unreachable = true;
+    assert_eq!(remedies(&poll, Kind::PdSilent)[0], json!({ "do": "start" }));
 }
 
 #[test]
