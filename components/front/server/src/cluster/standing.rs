@@ -15,7 +15,7 @@ use crate::error::NodeError;
 /// The pause between two questions to a coordinator that does not answer.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Waits for a reason to end the store. A store that is removed while it runs goes on, and shows the state `removed`.
+/// Waits for a reason to end the store. This covers no store that is removed while it runs.
 pub(crate) fn objection(
     hosted: &Hosted,
     pd: &PdClient,

@@ -54,8 +54,12 @@ impl NodeObserver {
 
     /// Waits for an error, and has the process end with it.
     pub(super) async fn fail_with(self: Arc<Self>, error: impl Future<Output = NodeError>) {
-        let error = error.await;
-        self.setback.get_or_init(|| Setback::of(&error));
+        self.fail(&error.await);
+    }
+
+    /// Has the process end with an error.
+    pub(super) fn fail(&self, error: &NodeError) {
+        self.setback.get_or_init(|| Setback::of(error));
         self.cause.get_or_init(|| match error {
             NodeError::Copy { .. } => Cause::Copy,
             NodeError::Removed { .. } => Cause::Removed,

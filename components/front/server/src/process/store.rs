@@ -434,11 +434,15 @@ async fn start(
     });
     runtime.spawn(policy.follow_membership(handle.clone(), {
         let etcd = etcd.as_ref().map(|etcd| Arc::clone(&etcd.member));
-        let logger = logger.clone();
+        let (handle, observer, logger) = (handle.clone(), Arc::clone(&observer), logger.clone());
         move || {
             slog::warn!(logger, "the store is removed: its etcd port closes, and ports with TLS refuse clients");
             // etcd's clients repeat no write after an error, but they avoid a closed port.
             etcd.iter().for_each(|member| member.stop());
+            // No person has asked for the drain of a damaged store, so none would look for this idle server (H5).
+            if on_damage != OnDamage::Report && handle.soundness().damage.is_some() {
+                observer.fail(&NodeError::Removed { store: handle.ident().store });
+            }
         }
     }));
     let front = etcd.as_ref().map(|etcd| etcd.member.front.clone());
