@@ -11,7 +11,7 @@
 //! | … | content |
 //!
 //! The first frame says what the connection is for. The side that opened the connection probes it after a while without
-//! frames.
+//! frames. So does the receiver of a snapshot.
 
 use std::future::poll_fn;
 use std::io;
@@ -141,8 +141,8 @@ struct Probes {
 impl Frames {
     /// Begins on a connection that was opened here. Nothing leaves before the first message.
     pub(crate) fn open(connection: Connection, purpose: Purpose, max_frame_bytes: usize) -> Self {
-        let alarm = Box::pin(sleep(limits::PROBE_INTERVAL));
-        let mut frames = Self::new(connection, Some(Probes { heard: Instant::now(), alarm }));
+        let mut frames = Self::new(connection);
+        frames.begin_probes();
         frames.max_frame_bytes = max_frame_bytes;
         frames.outlet.with(|out| out.bytes.put_slice(&PREFACE));
         frames.put(Kind::Purpose, |content| content.put_u8(purpose as u8));
@@ -154,7 +154,7 @@ impl Frames {
     /// # Errors
     /// When the first frame is none.
     pub(crate) async fn accept(connection: Connection) -> Result<(Self, Purpose), Status> {
-        let mut frames = Self::new(connection, None);
+        let mut frames = Self::new(connection);
         loop {
             if let Some((kind, content)) = frames.take()? {
                 let purpose = content.first().copied().and_then(Purpose::from_byte).filter(|_| kind == Kind::Purpose);
@@ -169,7 +169,12 @@ impl Frames {
         }
     }
 
-    fn new(connection: Connection, probes: Option<Probes>) -> Self {
+    /// From now on this side probes the other one whenever that has been silent for a while.
+    pub(crate) fn begin_probes(&mut self) {
+        self.probes = Some(Probes { heard: Instant::now(), alarm: Box::pin(sleep(limits::PROBE_INTERVAL)) });
+    }
+
+    fn new(connection: Connection) -> Self {
         let (reader, writer) = split(connection);
         let outlet = Arc::new(Outlet(Mutex::new(Outgoing { writer, bytes: BytesMut::new(), is_sending: false })));
         Self {
@@ -178,7 +183,7 @@ impl Frames {
             outlet,
             max_frame_bytes: MAX_FIRST_BYTES,
             over: None,
-            probes,
+            probes: None,
             stall_detector: None,
         }
     }
@@ -271,6 +276,11 @@ impl Frames {
             }
             match &self.over {
                 Some(status) if wanted => return Err(status.clone()),
+                // Nothing leaves any more. A caller that waited for that would never want the next message.
+                Some(_) if self.is_sending() => {
+                    self.outlet.with(Outgoing::discard);
+                    return Ok(Turn::Sent);
+                }
                 Some(_) => std::future::pending().await,
                 None => {}
             }
@@ -400,6 +410,11 @@ impl Outgoing {
     /// Whether something is still on its way out.
     pub(crate) fn is_sending(&self) -> bool {
         self.is_sending
+    }
+
+    fn discard(&mut self) {
+        self.bytes.clear();
+        self.is_sending = false;
     }
 
     /// Adds a message that is written by hand.

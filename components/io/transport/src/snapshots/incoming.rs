@@ -50,11 +50,14 @@ impl InboundSnapshots {
     }
 
     /// Serves a connection of frames, on which Hello and Welcome were said, to its end.
-    pub(crate) async fn serve(&self, frames: Frames, from: StoreId, remote: &str) {
+    pub(crate) async fn serve(&self, mut frames: Frames, from: StoreId, remote: &str) {
         let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
             frames.end(self.handshakes.refuse(remote, Refused::Crowded)).await;
             return;
         };
+        // A sender that has sent all its chunks says nothing while it hears the answers of a slow receiver. The port
+        // would end such a silent connection.
+        frames.begin_probes();
         let (answers, outgoing) = mpsc::channel(ANSWERS_IN_FLIGHT);
         let frames = pipe(frames, ReceiverStream::new(outgoing).boxed());
         self.incoming(from, frames, answers, permit).run().await;
