@@ -45,7 +45,7 @@ impl Placement {
         }
     }
 
-    /// A wait for the replicas that leave a store. Each adds one MiB, so that the number also falls with an empty region.
+    /// A wait for the replicas that leave a store. Each adds one MiB, so the number falls with an empty region too.
     fn wait_for_drain(&self, now: Instant, store: StoreId) -> Remedy {
         let cluster = self.cluster();
         let leaves = |region| cluster.region(region).is_some_and(|region| region.peer_on(store).is_some());

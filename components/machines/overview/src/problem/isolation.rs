@@ -51,8 +51,8 @@ pub(super) fn find(poll: &Poll, summary: &RegionSummary) -> Vec<Problem> {
     problems
 }
 
-/// The step that takes a voter into an emptier zone: the wait for copies of `left_mib`, or a new server there. `None` if no
-/// such zone is known. `key` is the label of zones.
+/// The step that takes a voter into an emptier zone: the wait for copies of `left_mib`, or a new server there.
+/// `None` if no such zone is known. `key` is the label of zones.
 fn apart(locations: &Locations<'_>, places: &Places<'_>, key: &str, voters: &[u64], left_mib: u64) -> Option<Remedy> {
     let mut zones = locations.zones_by_voters(voters);
     let most = zones.last()?.0;
