@@ -15,7 +15,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
-use transport::{SendSnapshotError, TransportConfig};
+use transport::{Protocols, SendSnapshotError, TransportConfig};
 use types::ColumnFamily;
 
 use crate::common::snapshots::{CHUNK_BYTES, Snapshots, Source, WINDOW_BYTES, snapshot_message};
@@ -369,6 +369,20 @@ async fn a_stream_that_falls_silent_makes_room_for_another() {
     eventually("it is being received", || pair.to.transfers.list().len() == 1).await;
     pair.deliver(source).await.expect("it is delivered");
     drop(silent);
+}
+
+/// The whole snapshot fits the sender's window. The sender then hears answers, and has nothing to say for longer than
+/// a port lets a connection be silent.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_receiver_keeps_its_connection() {
+    const BYTES: u64 = 24_000;
+    let config = TransportConfig { protocols: Protocols::Frames, snapshot_attempts: 1, ..quick() };
+    let mut pair = Pair::with(config, TransferLimits::default()).await;
+    pair.from.fill(6, BYTES as usize);
+    pair.from.chunk_bytes = 1000;
+    pair.to.limiter.set(BYTES / (net::limits::SILENCE.as_secs() + 6));
+    let outcome = tokio::time::timeout(4 * net::limits::SILENCE, pair.send(pair.from.source(6, 2))).await;
+    outcome.expect("it ends").expect("the transport lives").expect("it is delivered on its first connection");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -40,6 +40,10 @@ pub struct Snapshots {
     pub disk: MemDisk,
     pub transfers: Transfers,
     pub receptions: Receptions,
+    /// The rate at which this store receives. It has no limit at first.
+    pub limiter: RateLimiter,
+    /// The length of the chunks that this store sends.
+    pub chunk_bytes: usize,
     pub metrics: SnapshotMetrics,
     numbers: SnapshotNumbers,
     /// What was received.
@@ -82,16 +86,30 @@ impl Snapshots {
         let metrics = SnapshotMetrics::new(&Registry::new(), store.into());
         let transfers = Transfers::new(limits, metrics.clone());
         let numbers = SnapshotNumbers::new(0);
+        let limiter = RateLimiter::new(0);
         let receptions = Receptions::new(
             Arc::clone(&engine),
             Arc::clone(&files),
             numbers.clone(),
             transfers.clone(),
-            RateLimiter::new(0),
+            limiter.clone(),
             ReceptionConfig::default(),
         );
         let (received, gate) = (Arc::default(), Arc::default());
-        Self { store, engine, files, disk, transfers, receptions, metrics, numbers, received, gate }
+        Self {
+            store,
+            engine,
+            files,
+            disk,
+            transfers,
+            receptions,
+            limiter,
+            chunk_bytes: CHUNK_BYTES,
+            metrics,
+            numbers,
+            received,
+            gate,
+        }
     }
 
     /// Writes a region of about so many bytes.
@@ -120,7 +138,7 @@ impl Snapshots {
                 break Arc::new(built);
             }
         };
-        let config = SendConfig { chunk_bytes: CHUNK_BYTES, window_bytes: WINDOW_BYTES, ..SendConfig::default() };
+        let config = SendConfig { chunk_bytes: self.chunk_bytes, window_bytes: WINDOW_BYTES, ..SendConfig::default() };
         let delivery = Delivery::begin(built, transfer, RateLimiter::new(0), config, now);
         let message = snapshot_message(region, self.store, to);
         Source { delivery, message }
