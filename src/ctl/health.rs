@@ -70,7 +70,7 @@ mod tests {
             "remedies": [{ "do": "inspect", "page": "docs/alerts.md#a-process-does-not-answer" }],
         });
         let expected = json!({
-            "problems": [problem], "notices": [], "region_count": 0, "kind": "open", "safe_points": null, "holds": [],
+            "problems": [problem], "notices": [], "region_count": 0, "kind": "raw", "safe_points": null, "holds": [],
             "unwell_regions": { "no-quorum": 0, "frozen": 0, "stalled": 0, "lacks-replica": 0, "not-isolated": 0 },
             "standby": null,
         });

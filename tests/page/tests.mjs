@@ -123,6 +123,7 @@ test("a cluster of four stores", async t => {
     await browser.shows("#verdict", /^Stores \d+, \d+ and \d+ are out of reach$/);
     await browser.shows("#effect", /have no quorum.*The coordinator has no leader/);
     await browser.shows("#severity", "Outage");
+    await browser.shows("#first-steps p", "switch the stores off for good");
     await browser.shows("#first-steps li", /^Start stores/);
     await browser.shows("#first-steps .irreversible", /lost for good, run raftyard ctl recover --failed .*cannot be undone/);
     assert.equal((await browser.texts(".message.critical")).length, 1);

@@ -49,7 +49,10 @@ pub async fn at_each_step(victim: Victim) {
         if traces(&cluster.stores[0]).await.1 != 0 {
             let said = cluster.ctl(&["health"]).unwrap_err();
             println!("{said}\n");
-            assert!(said.contains(&format!("repeat `raftyard ctl recover --failed {}`", failed.0)), "{said}");
+            assert!(
+                said.contains(&format!("run `raftyard ctl recover --failed {} --accept newest`", failed.0)),
+                "{said}"
+            );
         }
     }
 

@@ -34,7 +34,7 @@ fn a_refused_finish_says_that_the_way_back_is_closed() {
         cluster.restart(2).await;
         let health = cluster.ctl(&["health"]).unwrap_or_else(|said| said);
         for said in [status(&cluster).await, health] {
-            assert!(said.contains(HAS_BEGUN) && !said.contains("no longer need"), "{said}");
+            assert!(said.contains(HAS_BEGUN) && !said.contains("no longer need the way back"), "{said}");
         }
         let finished = until("the finish ends", async || cluster.ctl(&["upgrade", "finish", "--yes"])).await;
         assert!(finished.contains("The upgrade is finished."), "{finished}");

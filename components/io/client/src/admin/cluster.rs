@@ -645,7 +645,7 @@ mod tests {
         let cluster = AdminClient::new(vec![listener.local_addr().unwrap().to_string()], Duration::from_secs(30));
         let server = tokio::spawn(serve(listener, |_| (403, json!("permission denied: no role"))));
         let overview = crate::admin::Watch::new(&cluster, Vec::new).overview().await;
-        let texts = Vec::from_iter(overview.problems.iter().map(|problem| problem.text.as_str()));
+        let texts = Vec::from_iter(overview.problems.iter().map(|problem| problem.finding.as_str()));
         assert_eq!(
             texts,
             ["The caller may not examine the cluster: permission denied: no role. It needs the role raftyard:monitor."]
