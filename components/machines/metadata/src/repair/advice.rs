@@ -108,13 +108,13 @@ impl Repairs {
         let starts = || placement.starts_of_others(at.now, store);
         match step {
             Step::Suspected(Some(Left::ScrubBytes(left))) => {
-                vec![Remedy::wait("the bytes that it must read", *left, STEP_TIME)]
+                vec![Remedy::wait("its scrub, counted in bytes", *left, STEP_TIME)]
             }
             Step::Suspected(Some(Left::Seconds(left))) => {
                 let can_rebuild = case.server.is_some() && meta.level.reached >= level::REBUILD;
                 let takes_order = can_rebuild && self.check_members(facts, store).is_ok();
                 let order = takes_order.then(|| order(facts, store, case));
-                [Remedy::wait("the seconds until then", *left, STEP_TIME)]
+                [Remedy::wait("that verdict, counted in seconds", *left, STEP_TIME)]
                     .into_iter()
                     .chain(order.into_iter().flatten())
                     .collect()
@@ -136,7 +136,7 @@ impl Repairs {
             Step::Drain | Step::Draining => placement.drain_remedies(at.now, store),
             Step::Halted => placement.remedies(at.now, store, Obstacle::Halted),
             Step::NoCopies => placement.remedies(at.now, store, Obstacle::Operators),
-            Step::Behind(other) => vec![Remedy::wait_for_copies(placement.cluster().peers(*other))],
+            Step::Behind(other) => placement.drain_remedies(at.now, *other),
             Step::Unheard => starts(),
             Step::NoQuorum(_) => {
                 starts().into_iter().chain((!others_suffice()).then(|| placement.addition_like(store))).collect()
