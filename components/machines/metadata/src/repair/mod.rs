@@ -205,9 +205,10 @@ impl Repairs {
         }
         let is_news = |it: &&RebuildRecord| it.stage == RebuildStage::Ended && it.age(facts.at.unix_ms) <= NOTICE;
         if let Some(own) = facts.meta.rebuilds.get(&store).filter(|own| own.successor.is_none()).filter(is_news) {
-            let finding = "other stores have its replicas: check its disk".to_owned();
-            let rejoin = Remedy::ReplaceDisk { store: Some(store), only_if: None };
-            return status(&own.damage, "drained", finding, vec![rejoin]);
+            // The server's last line has the remedy. Here it would outlast the server's return, and would then tell
+            // people to empty the new store.
+            let finding = "other stores have its replicas: check its disk before its server joins as a new store";
+            return status(&own.damage, "drained", finding.to_owned(), Vec::new());
         }
         let origin = facts.meta.origin_of(store).filter(is_news)?;
         let detail = format!("it has replaced the damaged store {} on the same disk: check that disk", origin.store);

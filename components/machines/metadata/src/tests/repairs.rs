@@ -367,7 +367,7 @@ fn people_are_told_of_a_drain_for_a_day_also_by_a_new_leader() {
     }
     assert_eq!(cluster.state(3), StoreState::Tombstone);
     cluster.bench.restart();
-    cluster.shows(3, "drained", "check its disk. Start the server of store 3 with an empty data directory");
+    cluster.shows(3, "drained", "check its disk before its server joins");
     cluster.bench.pass(25 * 3600 * SECOND);
     assert_eq!(cluster.bench.view().repair(StoreId(3)), None);
 }

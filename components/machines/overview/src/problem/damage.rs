@@ -29,10 +29,8 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
 
 pub(super) fn notices(poll: &Poll) -> impl Iterator<Item = String> {
     poll.stores.iter().chain(poll.removed.iter().filter(|store| store.is_drained())).filter_map(|store| {
-        let (id, Repair { state, cause, detail, finding, .. }) = (store.id(), store.repair.as_ref()?);
+        let (id, Repair { state, cause, detail, .. }) = (store.id(), store.repair.as_ref()?);
         if store.is_drained() {
-            // The advice is done when the server has joined again.
-            let detail = finding.as_ref().filter(|_| poll.successor(store).is_some()).unwrap_or(detail);
             return Some(format!("Store {id} was damaged: {}. {}.", cause.trim_end_matches('.'), capital(detail)));
         }
         (state == REBUILT).then(|| format!("Store {id} is new: {detail}."))
