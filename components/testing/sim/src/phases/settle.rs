@@ -41,7 +41,8 @@ pub(crate) fn settle(simulation: &mut Simulation) -> Result<(), Wrong> {
         simulation.directives.repair(&simulation.world);
         let open = what_is_open(simulation)?
             .or_else(|| clock_ahead(&simulation.world))
-            .or_else(|| resting_apply(&simulation.world));
+            .or_else(|| resting_apply(&simulation.world))
+            .or_else(|| suspicion(&simulation.world));
         let Some(open) = open else { return Ok(()) };
         if simulation.world.now > deadline {
             return Err(format!("settling: after {} simulated seconds of peace {open}", SETTLE_BOUND.as_secs()));
@@ -67,6 +68,19 @@ fn resting_apply(world: &World) -> Option<String> {
     let rests = |running: &Running| running.apply.iter().any(|turn| turn.free_at > world.now + LOOK_INTERVAL);
     let node = world.nodes.iter().find(|node| node.running().is_some_and(rests))?;
     Some(format!("an apply poller of store {} still rests", node.store))
+}
+
+/// A store suspects damage after errors of its disk, until it has read the file again. It gets no leader before the
+/// coordinator has heard of that (H2).
+fn suspicion(world: &World) -> Option<String> {
+    let is_suspected = |store: StoreId| {
+        let repair = world.ask_coordinator(move |view| view.repair(store)).flatten();
+        repair.is_some_and(|repair| repair.state == "suspected")
+    };
+    let suspects = |running: &Running| running.stepper.handle().soundness().suspicion.is_some();
+    let node =
+        world.nodes.iter().find(|node| node.running().is_some_and(|it| suspects(it) || is_suspected(node.store)))?;
+    Some(format!("store {} still suspects damage", node.store))
 }
 
 /// People let the coordinator repair the regions.
