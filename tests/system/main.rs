@@ -15,6 +15,7 @@ mod ctl;
 mod dashboards;
 mod database;
 mod diagnosis;
+mod drills;
 mod embedding;
 mod etcd;
 mod expiry;

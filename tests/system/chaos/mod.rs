@@ -26,7 +26,7 @@ mod etcd;
 mod everything;
 mod leaders;
 mod mover;
-mod namespaces;
+pub mod namespaces;
 pub mod network;
 pub mod plan;
 mod probes;

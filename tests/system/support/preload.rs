@@ -18,7 +18,7 @@ impl Preload {
         let preload = Self(TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).unwrap());
         let source = format!("{}/tests/system/{source}", env!("CARGO_MANIFEST_DIR"));
         let built =
-            Command::new("cc").args(["-shared", "-fPIC", &source, "-ldl", "-o"]).arg(preload.file(LIBRARY)).status();
+            Command::new("cc").args(["-shared", "-fPIC", &source, "-ldl", "-o"]).arg(preload.library()).status();
         assert!(built.unwrap().success(), "{source} does not compile");
         preload
     }
@@ -28,8 +28,12 @@ impl Preload {
         self.0.path().join(name)
     }
 
+    pub fn library(&self) -> PathBuf {
+        self.file(LIBRARY)
+    }
+
     /// Has a process load the library.
     pub fn load_into(&self, process: Process) -> Process {
-        process.variable("LD_PRELOAD", self.file(LIBRARY).to_str().unwrap())
+        process.variable("LD_PRELOAD", self.library().to_str().unwrap())
     }
 }

@@ -275,6 +275,15 @@ impl Process {
         assert_eq!(status.signal(), Some(libc::SIGKILL), "{} had ended before it was killed:\n{log}", self.name);
     }
 
+    /// The same for a process that may have ended, or was never started.
+    pub fn kill_if_running(&mut self) {
+        if let Some(mut child) = self.child.take() {
+            // It may have ended by itself.
+            let _ = child.kill();
+            let _ = child.wait();
+        }
+    }
+
     /// Asks the process to end, and waits until it has.
     pub async fn stop(&mut self) -> Ended {
         self.terminate();
@@ -362,11 +371,7 @@ impl Drop for Process {
         if std::thread::panicking() {
             eprintln!("======== the end of the log of {} ========\n{}", self.name, self.log_tail());
         }
-        if let Some(mut child) = self.child.take() {
-            // It may have ended by itself.
-            let _ = child.kill();
-            let _ = child.wait();
-        }
+        self.kill_if_running();
     }
 }
 
