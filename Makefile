@@ -30,7 +30,7 @@ CARGO := scripts/cargo
 # The commit of the last release: `make upgrade` begins with it, and `make bench` compares with it.
 LAST_RELEASE := 678f8405
 
-.PHONY: help run dashboards build test test-long test-all release-check s3 minio clients page picture chaos balance kubernetes pods etcd-model patroni upgrade power-cuts sim sim-soak hunts lint verify fix bench counts protocol release dist dist-test install-test deb deb-test clean setup
+.PHONY: help run dashboards build test test-long test-all release-check s3 minio clients page picture chaos drills balance kubernetes pods etcd-model patroni upgrade power-cuts sim sim-soak hunts lint verify fix bench counts protocol release dist dist-test install-test deb deb-test clean setup
 
 # Builds what the flags in $(2) select, and prints the path of the executable $(1).
 executable = $(CARGO) build $(CARGO_FLAGS) $(FEATURES) $(2) --message-format json-render-diagnostics \
@@ -120,10 +120,16 @@ picture: setup ## make the README's picture of the status page anew, from MINUTE
 	@$(RELEASE_PROGRAM); mkdir -p target; MINUTES=$(MINUTES) RAFTYARD="$$program" node tests/page/picture.mjs target/status-page.png
 	pngquant --force --strip --nofs --output docs/status-page.png target/status-page.png
 
-chaos test-long upgrade: export CHAOS_SEED := $(or $(CHAOS_SEED),$(shell date +%s))
+chaos drills test-long upgrade: export CHAOS_SEED := $(or $(CHAOS_SEED),$(shell date +%s))
 chaos: MINUTES ?= 10
 chaos: setup ## disturb clusters of real processes for MINUTES=10 with fresh seeds; CHAOS_SEED and CHAOS_NETWORK choose what exactly
 	@$(call long_tests,system::chaos:: $(if $(CHAOS_NETWORK),,system::moves::three_stores_become_five),CHAOS_MINUTES=$(MINUTES))
+
+drills: MINUTES ?= $(if $(RUNS),,30)
+drills: JOBS ?= 3
+drills: export WANTED := iproute2
+drills: setup ## let faults last, and follow health's remedies, for MINUTES=30 or RUNS fresh seeds, JOBS=3 at a time; PLAN=SEED or PLAN="LINE" plays one; as root
+	@$(call long_tests,system::drills::on_request,$(if $(PLAN),DRILL_PLAN='$(PLAN)') $(MINUTES:%=DRILL_MINUTES=%) $(RUNS:%=DRILL_RUNS=%) DRILL_JOBS=$(JOBS))
 
 # The clients of these tests never pause, so each test needs the machine.
 FULL_LOAD := $(addprefix system::,moves:: hosted::clients:: backups:: embedding:: bank:: jobs:: overload:: slow_disks:: flipped_bits:: recovery::two_of_three rights::bench::) \

@@ -1,10 +1,98 @@
-//! Drills: faults that last, on real processes.
+//! Drills: faults that last, on real processes, and a scripted operator who follows the product's own advice.
+//!
+//! For example, a machine dies. The drill never brings it back. `ctl health` names remedies as values: add a server,
+//! and remove the old store. The operator does just that. A probe that shares no code with health then judges whether
+//! the cluster is whole again.
+//!
+//! Each machine has a network namespace and a small disk in memory, so the drills need root. Their clocks run five
+//! times as fast as the real ones.
+//!
+//! Reading order: [`plan`], [`drill`], [`judge`], then [`operator`], [`probe`] and [`faults`].
 
-#![allow(dead_code, reason = "no drill uses the machines yet")]
-
+mod advice;
+mod clients;
 mod clock;
 mod disk;
+mod drill;
+mod faults;
+mod judge;
+mod known_failures;
 mod machine;
+mod operator;
 mod plan;
+mod probe;
+mod series;
 mod site;
 mod supervisor;
+
+use std::env;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use self::drill::Outcome;
+use self::plan::Plan;
+use self::site::SPARES;
+use crate::chaos::namespaces::Namespaces;
+use crate::support::disks::enter_namespace;
+use crate::support::run_within;
+use crate::support::settings::{number, seed};
+
+/// Only a drill that hangs takes longer, also at the machine's own speed.
+const REAL_BOUND: Duration = Duration::from_secs(3600);
+
+/// How much faster the clocks run. With more, the servers miss their deadlines on a busy machine.
+const SPEED: u64 = 5;
+
+/// The same in `make test`, where other tests take most of the machine.
+const SHARED_SPEED: u64 = 2;
+
+/// Plays a plan in this process. Returns `None` if this machine cannot make the namespaces.
+fn play(line: &str, speed: u64) -> Option<Outcome> {
+    let plan: Plan = line.parse().unwrap_or_else(|error| panic!("{error}"));
+    // The mounts come first: the thread that starts the servers must see the disks.
+    let mounts = enter_namespace().map_err(|error| format!("small disks cannot be mounted: {error}"));
+    let network = mounts.and_then(|()| Namespaces::enter(plan.zones.len() + SPARES));
+    let network = network.map_err(|why| println!("skipped: {why}")).ok()?;
+    let mut outcome = None;
+    run_within(REAL_BOUND, async { outcome = Some(drill::play(&plan, network, speed as u32).await) });
+    outcome
+}
+
+fn must_pass(line: &str) {
+    assert_eq!(play(line, SHARED_SPEED).and_then(|outcome| outcome.failure), None);
+}
+
+#[test]
+fn a_dead_machine_is_replaced_in_its_zone() {
+    must_pass("seed=1 servers=abcc isolation dead@lone");
+}
+
+#[test]
+fn a_flipped_bit_is_repaired_while_the_schedulers_are_paused() {
+    must_pass("seed=2 servers=--- paused flipped-bit@coordinator");
+}
+
+#[test]
+fn a_missing_log_and_a_cut_link_are_named() {
+    must_pass("seed=3 servers=--- young missing-log@follower cut-link@coordinator");
+}
+
+/// Plays the plan in `DRILL_PLAN`, or else a series of fresh seeds.
+#[test]
+#[ignore = "make drills runs it"]
+fn on_request() {
+    let Ok(line) = env::var("DRILL_PLAN") else { return play_series() };
+    let outcome = play(&line, number("DRILL_SPEED").unwrap_or(SPEED)).expect("the drills need root, `ip` and `mount`");
+    println!("{}{}", series::OUTCOME, serde_json::to_string(&outcome).unwrap());
+    assert!(outcome.is_accepted(), "{}", outcome.failure.unwrap());
+}
+
+fn play_series() {
+    let (began, minutes) = (Instant::now(), number("DRILL_MINUTES").unwrap_or(u64::MAX));
+    let runs = number("DRILL_RUNS").or(number("DRILL_MINUTES").map(|_| u64::MAX)).unwrap_or(1);
+    let seeds = (seed()..).take(runs as usize).take_while(|_| began.elapsed().as_secs() / 60 < minutes);
+    let jobs = number("DRILL_JOBS").unwrap_or(1) as usize;
+    let stories = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("drills");
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    assert!(runtime.block_on(series::play(seeds.map(Plan::draw), jobs, &stories)), "some drills have failed");
+}

@@ -1,0 +1,223 @@
+//! The application of a drill: what it writes at the etcd ports, and what it must find there afterwards.
+//!
+//! Each of four regions has *documents*, which never change, and *receipts*, which the application adds all the time.
+//! The keys below `junk/` belong to another application, and are not wanted.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::clock::Clock;
+use super::site::{Http, Site};
+use crate::etcd::calls::{base64, revision, with_prefix};
+use crate::support::noise::noise;
+use crate::support::wait::until;
+
+/// Each of these prefixes has a region of its own.
+pub const PREFIXES: [&str; 4] = ["a/", "b/", "c/", "d/"];
+
+/// With so many documents, a region has tables of its own.
+const DOCUMENTS: u64 = 128;
+const DOCUMENT_BYTES: usize = 16_000;
+/// A young cluster has so many.
+const FEW_DOCUMENTS: u64 = 4;
+const DOCUMENTS_PER_TXN: usize = 32;
+
+const RECEIPT_PAUSE: Duration = Duration::from_secs(2);
+/// The application compacts the history so often, as Kubernetes does.
+const COMPACTION_PAUSE: Duration = Duration::from_secs(30);
+
+/// Long keys make large deletes.
+const JUNK_KEY_BYTES: usize = 768;
+const JUNK_VALUE_BYTES: usize = 6000;
+const JUNK_PER_TXN: u64 = 120;
+/// The flood of junk ends after so many refusals in a row.
+const JUNK_REFUSALS: u32 = 10;
+const JUNK_PAUSE: Duration = Duration::from_secs(2);
+/// The operator deletes the junk in so many parts, one after the other.
+const JUNK_PARTS: u64 = 16;
+
+#[derive(Default)]
+struct Ledger {
+    receipts_begun: u64,
+    /// The keys of the acknowledged receipts, with the time of the answer.
+    receipts: Vec<(String, Duration)>,
+    /// An accepted recovery may have lost what was acknowledged between these times.
+    forgiven: Option<(Duration, Duration)>,
+    /// The parts of the junk that may exist.
+    junk: BTreeSet<u64>,
+}
+
+#[derive(Clone)]
+pub struct Clients {
+    http: Http,
+    clock: Clock,
+    /// The etcd ports of the first servers. The application knows no others.
+    ports: Vec<String>,
+    documents: u64,
+    ledger: Arc<Mutex<Ledger>>,
+}
+
+fn document(region: usize, number: u64) -> (String, Vec<u8>) {
+    (format!("{}document/{number:03}", PREFIXES[region]), noise(number * 4 + region as u64, DOCUMENT_BYTES))
+}
+
+fn txn(pairs: impl Iterator<Item = (String, Vec<u8>)>) -> String {
+    // Tests are not optimised, and `json!` would check each of these bytes for escapes.
+    let put = |(key, value)| format!(r#"{{"requestPut":{{"key":"{}","value":"{}"}}}}"#, base64(key), base64(value));
+    format!(r#"{{"success":[{}]}}"#, Vec::from_iter(pairs.map(put)).join(","))
+}
+
+fn pairs(answer: &Value) -> &[Value] {
+    answer["kvs"].as_array().map_or(&[], Vec::as_slice)
+}
+
+impl Clients {
+    pub fn new(site: &Site, is_young: bool) -> Self {
+        Self {
+            http: site.http.clone(),
+            clock: site.clock,
+            ports: site.in_use().map(|machine| machine.etcd_address.clone()).collect(),
+            documents: if is_young { FEW_DOCUMENTS } else { DOCUMENTS },
+            ledger: Arc::default(),
+        }
+    }
+
+    fn port(&self, turn: u64) -> &str {
+        &self.ports[turn as usize % self.ports.len()]
+    }
+
+    pub async fn write_documents(&self) {
+        for region in 0..PREFIXES.len() {
+            for numbers in Vec::from_iter(0..self.documents).chunks(DOCUMENTS_PER_TXN) {
+                let body = txn(numbers.iter().map(|number| document(region, *number)));
+                until("the documents", async || {
+                    self.http.post_patiently(self.port(0), "/v3/kv/txn", body.clone()).await
+                })
+                .await;
+            }
+        }
+    }
+
+    /// Some bytes of a document in the middle of a region. They are nowhere else.
+    pub fn landmark(&self, region: usize, nth: u64) -> Vec<u8> {
+        document(region, self.documents / 2 + nth).1[1000..1032].to_vec()
+    }
+
+    /// Writes receipts and compacts the history, for ever.
+    pub async fn work(self) {
+        let write = async {
+            for turn in 0.. {
+                let (clients, region) = (self.clone(), (turn / self.ports.len() as u64) as usize % PREFIXES.len());
+                // A port that does not answer keeps no other port waiting.
+                tokio::spawn(async move { clients.write_receipt(clients.port(turn), region).await });
+                self.clock.sleep(RECEIPT_PAUSE).await;
+            }
+        };
+        let compact = async {
+            for turn in 0.. {
+                self.clock.sleep(COMPACTION_PAUSE).await;
+                let port = self.port(turn);
+                if let Ok(answer) = self.http.post(port, "/v3/kv/range", with_prefix("none/").to_string()).await {
+                    let request = json!({ "revision": revision(&answer).to_string() });
+                    // The next turn tries again.
+                    let _ = self.http.post(port, "/v3/kv/compaction", request.to_string()).await;
+                }
+            }
+        };
+        tokio::join!(write, compact);
+    }
+
+    pub async fn write_receipt(&self, port: &str, region: usize) -> Result<(), String> {
+        let key = {
+            let mut ledger = self.ledger.lock().unwrap();
+            ledger.receipts_begun += 1;
+            format!("{}receipt/{}", PREFIXES[region], ledger.receipts_begun)
+        };
+        self.http.post(port, "/v3/kv/put", json!({ "key": base64(&key), "value": base64(&key) }).to_string()).await?;
+        self.ledger.lock().unwrap().receipts.push((key, self.clock.now()));
+        Ok(())
+    }
+
+    /// Reads a document. The inner error says that the answer is wrong.
+    pub async fn read_document(&self, port: &str, region: usize, turn: u64) -> Result<Result<(), String>, String> {
+        let (key, value) = document(region, turn % self.documents);
+        let answer = self.http.post(port, "/v3/kv/range", json!({ "key": base64(&key) }).to_string()).await?;
+        Ok(match pairs(&answer) {
+            [pair] if pair["value"] == base64(value) => Ok(()),
+            [] if self.is_forgiven(Duration::ZERO) => Ok(()),
+            [] => Err(format!("{key} is gone")),
+            _ => Err(format!("{key} has a wrong value")),
+        })
+    }
+
+    /// Allows the loss of all that was acknowledged between `since` and now. The documents count as written at zero.
+    pub fn forgive(&self, since: Duration) {
+        let forgiven = &mut self.ledger.lock().unwrap().forgiven;
+        *forgiven = Some((forgiven.map_or(since, |(earlier, _)| earlier.min(since)), self.clock.now()));
+    }
+
+    fn is_forgiven(&self, acknowledged: Duration) -> bool {
+        self.ledger.lock().unwrap().forgiven.is_some_and(|(from, to)| (from..=to).contains(&acknowledged))
+    }
+
+    /// Reads all documents and all acknowledged receipts at a port that serves. The error names what is lost.
+    pub async fn audit(&self, port: &str) -> Result<(), String> {
+        let receipts = self.ledger.lock().unwrap().receipts.clone();
+        let mut found = BTreeSet::new();
+        for (region, prefix) in PREFIXES.iter().enumerate() {
+            for number in 0..self.documents {
+                until("a document is read", async || self.read_document(port, region, number).await).await?;
+            }
+            let request = with_prefix(&format!("{prefix}receipt/")).to_string();
+            let answer =
+                until("the receipts", async || self.http.post_patiently(port, "/v3/kv/range", request.clone()).await)
+                    .await;
+            let intact = pairs(&answer).iter().filter(|pair| pair["key"] == pair["value"]);
+            found.extend(intact.map(|pair| pair["key"].as_str().unwrap().to_owned()));
+        }
+        let lost = receipts.iter().filter(|(key, at)| !found.contains(&base64(key)) && !self.is_forgiven(*at));
+        match Vec::from_iter(lost).as_slice() {
+            [] => Ok(()),
+            lost @ [(key, at), ..] => Err(format!("{} receipts are lost, the first is {key} of {at:.0?}", lost.len())),
+        }
+    }
+
+    /// Writes junk until the cluster keeps refusing it.
+    pub async fn flood(&self) {
+        self.ledger.lock().unwrap().junk = (0..JUNK_PARTS).collect();
+        let (mut turn, mut refusals) = (0, 0);
+        while refusals < JUNK_REFUSALS {
+            let pair = |number: u64| {
+                let key = format!("junk/{:02}/{}", number % JUNK_PARTS, base64(noise(!number, JUNK_KEY_BYTES)));
+                (key, noise(number << 32, JUNK_VALUE_BYTES))
+            };
+            let body = txn((turn * JUNK_PER_TXN..(turn + 1) * JUNK_PER_TXN).map(pair));
+            turn += 1;
+            if self.http.post(self.port(turn), "/v3/kv/txn", body).await.is_ok() {
+                refusals = 0;
+            } else {
+                refusals += 1;
+                self.clock.sleep(JUNK_PAUSE).await;
+            }
+        }
+    }
+
+    pub fn has_junk(&self) -> bool {
+        !self.ledger.lock().unwrap().junk.is_empty()
+    }
+
+    /// Deletes as much junk as the cluster takes.
+    pub async fn delete_junk(&self, port: &str) {
+        let parts = self.ledger.lock().unwrap().junk.clone();
+        for part in parts {
+            match self.http.post(port, "/v3/kv/deleterange", with_prefix(&format!("junk/{part:02}/")).to_string()).await
+            {
+                Ok(_) => drop(self.ledger.lock().unwrap().junk.remove(&part)),
+                Err(error) => return self.clock.tell(format_args!("a delete fails: {error}")),
+            }
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! Lets the faults of a plan strike. No code here ends a fault.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use types::seed::Rng;
+
+use super::clients::{Clients, PREFIXES};
+use super::machine::State;
+use super::plan::{Fault, Plan, Victim};
+use super::probe::Sight;
+use super::site::Site;
+use crate::support::wait::until;
+
+pub struct Striker {
+    /// The faults that are still to come, the next one last, each with the places of its victims.
+    pending: Vec<(Fault, Vec<usize>)>,
+    /// The places of the machines that have lost their whole disk.
+    lost_disks: BTreeSet<usize>,
+    /// For each of the application's regions, the places of the machines whose copy has lasting damage.
+    damaged: BTreeMap<usize, BTreeSet<usize>>,
+    tables_hit: usize,
+    /// Whether the faults have left some keys without any whole copy.
+    pub has_destroyed_last_copy: bool,
+    rng: Rng,
+}
+
+impl Striker {
+    /// Finds the victims by their roles in the whole cluster.
+    pub async fn aim(plan: &Plan, site: &Site, rng: Rng) -> Self {
+        let coordinator = until("the coordinator has a leader", async || {
+            let view = site.http.get(&site.machines[0].process.address, "/raftyard/coordinator").await?;
+            view["leader"].as_u64().and_then(|store| site.place_of(store)).ok_or(view.to_string())
+        })
+        .await;
+        let (servers, last) = (plan.zones.len(), plan.zones.len() - 1);
+        let mut pending: Vec<(Fault, Vec<usize>)> = Vec::new();
+        for (fault, victim) in &plan.faults {
+            let is_spared = |place: &usize| pending.iter().all(|(_, victims)| !victims.contains(place));
+            let follower = (1..servers).map(|step| (coordinator + step) % servers).find(is_spared);
+            let victims = match victim {
+                Victim::Coordinator => vec![coordinator],
+                Victim::Follower => vec![follower.unwrap_or((coordinator + 1) % servers)],
+                Victim::Lone => vec![0],
+                Victim::Zone => (0..servers).filter(|place| plan.zones[*place] == plan.zones[last]).collect(),
+                Victim::All => (0..servers).collect(),
+            };
+            pending.insert(0, (*fault, victims));
+        }
+        Self {
+            pending,
+            lost_disks: BTreeSet::new(),
+            damaged: BTreeMap::new(),
+            tables_hit: 0,
+            has_destroyed_last_copy: false,
+            rng,
+        }
+    }
+
+    pub fn is_done(&self) -> bool {
+        self.pending.is_empty()
+    }
+
+    pub async fn strike_next(&mut self, site: &mut Site, clients: &Clients, sight: &Sight) {
+        let (fault, mut victims) = self.pending.pop().expect("a fault is left");
+        victims.retain(|place| site.machines[*place].is_in_use());
+        let names = Vec::from_iter(victims.iter().map(|place| site.machines[*place].name()));
+        site.clock.tell(format_args!("FAULT {} at {}", fault.word(), names.join(", ")));
+        match fault {
+            Fault::FilledByClients => clients.flood().await,
+            Fault::CutLink => self.cut(site, &victims),
+            _ => {
+                for place in victims {
+                    self.strike_machine(fault, place, site, clients).await;
+                }
+            }
+        }
+        self.has_destroyed_last_copy |= (0..PREFIXES.len()).any(|region| {
+            let is_ruined = |place: &usize| {
+                self.lost_disks.contains(place) || self.damaged.get(&region).is_some_and(|all| all.contains(place))
+            };
+            sight.machines_with(PREFIXES[region]).is_some_and(|places| places.iter().all(is_ruined))
+        });
+    }
+
+    fn cut(&mut self, site: &mut Site, victims: &[usize]) {
+        let mut others = Vec::from_iter((0..site.machines.len()).filter(|place| !victims.contains(place)));
+        if self.rng.one_in(2) {
+            others.retain(|place| site.machines[*place].is_in_use());
+            others.truncate(1);
+        }
+        site.clock.tell(format_args!(
+            "the links to the machines {:?} are cut",
+            Vec::from_iter(others.iter().map(|it| it + 1))
+        ));
+        for victim in victims {
+            others.iter().for_each(|other| site.set_cut(*victim, *other, true));
+        }
+    }
+
+    async fn strike_machine(&mut self, fault: Fault, place: usize, site: &mut Site, clients: &Clients) {
+        let machine = &mut site.machines[place];
+        match fault {
+            Fault::Dead => {
+                site.kill_machine(place);
+                self.lost_disks.insert(place);
+            }
+            Fault::Stopped if machine.state == State::Running => {
+                machine.process.stop().await;
+                machine.state = State::Off;
+            }
+            Fault::Stopped => machine.halt(State::Off),
+            Fault::Frozen if machine.state == State::Running => {
+                machine.process.pause();
+                machine.state = State::Frozen;
+            }
+            Fault::Frozen => {}
+            Fault::EmptiedDisk => {
+                machine.crash();
+                machine.empty_disk();
+                self.lost_disks.insert(place);
+            }
+            Fault::FilledByFile => machine.disk.fill(),
+            Fault::MissingLog => {
+                machine.crash();
+                machine.hide(machine.disk.data_dir().join("log"));
+            }
+            Fault::MissingCertificate => {
+                machine.crash();
+                machine.hide(machine.certificate.clone().expect("such a plan has TLS"));
+            }
+            Fault::FlippedBit | Fault::BadSector | Fault::WrongRead => {
+                self.hit_table(fault, place, site, clients).await
+            }
+            Fault::CutLink | Fault::FilledByClients => unreachable!("{fault:?} hits no single machine"),
+        }
+    }
+
+    /// Successive hits take different regions, as far as the machine has them.
+    async fn hit_table(&mut self, fault: Fault, place: usize, site: &mut Site, clients: &Clients) {
+        let machine = &mut site.machines[place];
+        let mut regions = (self.tables_hit..).take(PREFIXES.len()).map(|turn| turn % PREFIXES.len());
+        let nth = (self.tables_hit / PREFIXES.len()) as u64;
+        let found = regions.find_map(|region| Some((region, machine.disk.find(&clients.landmark(region, nth))?)));
+        let Some((region, byte)) = found else {
+            return site.clock.tell(format_args!("{} has no table with documents", machine.name()));
+        };
+        self.tables_hit += 1;
+        machine.disk.spoil(byte, fault);
+        if fault != Fault::WrongRead {
+            self.damaged.entry(region).or_default().insert(place);
+        }
+        // Without a compaction, a client's read or the scrub meets the place first.
+        let is_compacted = fault == Fault::WrongRead || self.rng.one_in(2);
+        site.clock
+            .tell(format_args!("the table has keys of {}; a compaction follows: {is_compacted}", PREFIXES[region]));
+        if is_compacted && machine.state == State::Running {
+            // The compaction is meant to fail.
+            let _ = site.http.post(&machine.process.status_address, "/compact", "{}".to_owned()).await;
+        }
+    }
+}

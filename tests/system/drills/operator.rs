@@ -1,0 +1,212 @@
+//! An operator who knows nothing but the remedies, and the facts that a person can see at the machines.
+//!
+//! For example, health says of a silent store: start it, or remove it if it is lost for good. The operator starts the
+//! server if its machine lives, and otherwise removes the store. The operator never reads a problem's text.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use types::seed::Rng;
+
+use super::advice::{Act, Condition, Problem, Remedy, remedies_in};
+use super::clients::Clients;
+use super::machine::State;
+use super::probe::Sight;
+use super::site::Site;
+
+/// The operator acts on a problem that has lasted so long, and rests so long after each act.
+const REACTION: Duration = Duration::from_secs(15);
+
+/// The operator gives an act so much time to work, before doing the same again.
+const PATIENCE: Duration = Duration::from_secs(90);
+
+/// What the operator sees to do about one problem.
+#[derive(Clone, Debug)]
+pub struct Choice {
+    pub problem: Problem,
+    pub act: Act,
+}
+
+pub struct Operator {
+    /// With this the operator takes any possible remedy, and otherwise the first one.
+    whim: Option<Rng>,
+    /// For each present problem by its identity: since when it lasts, and the number that picks its remedy.
+    known: BTreeMap<String, (Duration, u64)>,
+    /// When each act was done last, with the place of the machine that has asked for it.
+    done: BTreeMap<(Act, Option<usize>), Duration>,
+    last_act: Duration,
+}
+
+impl Operator {
+    pub fn new(whim: Option<Rng>) -> Self {
+        Self { whim, known: BTreeMap::new(), done: BTreeMap::new(), last_act: Duration::ZERO }
+    }
+
+    /// Chooses a remedy for each problem that has lasted, and that has a possible one.
+    pub fn choose(&mut self, problems: &[Problem], site: &Site, clients: &Clients, sight: &Sight) -> Vec<Choice> {
+        let now = site.clock.now();
+        self.known.retain(|known, _| problems.iter().any(|problem| problem.identity() == *known));
+        let mut choices = Vec::new();
+        for problem in problems {
+            let pick = self.whim.as_mut().map_or(0, Rng::next_u64);
+            let (since, pick) = *self.known.entry(problem.identity()).or_insert((now, pick));
+            let facts = Facts { site, clients, sight, problem };
+            let possible = Vec::from_iter(problem.remedies.iter().filter(|remedy| facts.allow(remedy)));
+            if now - since >= REACTION && !possible.is_empty() {
+                let act = possible[(pick % possible.len() as u64) as usize].act.clone();
+                choices.push(Choice { problem: problem.clone(), act });
+            }
+        }
+        choices
+    }
+
+    /// The most severe choice that is work, and that the operator has not just done.
+    pub fn next<'a>(&mut self, choices: &'a [Choice], now: Duration) -> Option<&'a Choice> {
+        let key = |choice: &Choice| (choice.act.clone(), choice.problem.place);
+        let is_due = |choice: &&Choice| {
+            !matches!(choice.act, Act::Wait { .. })
+                && self.done.get(&key(choice)).is_none_or(|at| now - *at >= PATIENCE)
+        };
+        let choice = choices.iter().find(is_due).filter(|_| now - self.last_act >= REACTION)?;
+        self.done.insert(key(choice), now);
+        self.last_act = now;
+        Some(choice)
+    }
+}
+
+/// What a person at the machines can tell about the remedies of one problem.
+struct Facts<'a> {
+    site: &'a Site,
+    clients: &'a Clients,
+    sight: &'a Sight,
+    problem: &'a Problem,
+}
+
+impl Facts<'_> {
+    fn allow(&self, remedy: &Remedy) -> bool {
+        let holds = match remedy.condition {
+            None => true,
+            Some(Condition::LostForGood) => self.subjects(&remedy.act).iter().all(|store| self.is_lost(*store)),
+            Some(Condition::NotWanted) => self.clients.has_junk(),
+            Some(Condition::PrimaryLost) => false,
+        };
+        holds && self.is_possible(&remedy.act)
+    }
+
+    /// The stores that an act's condition speaks of.
+    fn subjects(&self, act: &Act) -> Vec<u64> {
+        let named = match act {
+            Act::Run { args } => args.iter().flat_map(|arg| arg.split(',')).filter_map(|id| id.parse().ok()).collect(),
+            Act::ReplaceDisk { store } | Act::Stop { store } => Vec::from_iter(*store),
+            _ => Vec::new(),
+        };
+        if named.is_empty() { self.problem.store_ids.clone() } else { named }
+    }
+
+    /// A store is lost for good with its machine or its data. So is one that a bad disk keeps from serving.
+    fn is_lost(&self, store: u64) -> bool {
+        let Some(place) = self.site.place_of(store) else { return false };
+        let machine = &self.site.machines[place];
+        let is_broken = machine.disk.has_spoiled_table() && !self.sight.open.contains(&place);
+        machine.state == State::Dead || machine.store != Some(store) || is_broken
+    }
+
+    fn is_possible(&self, act: &Act) -> bool {
+        let machines = &self.site.machines;
+        let mut targets = targets(self.site, self.problem, act).into_iter().map(|place| &machines[place]);
+        match act {
+            Act::Start { .. } => targets.any(|machine| machine.state != State::Running),
+            Act::Stop { .. } | Act::ReplaceDisk { .. } => targets.next().is_some(),
+            Act::FreeSpace { .. } => targets.any(|machine| machine.disk.has_foreign_file()),
+            Act::RestoreFiles { path } => machines.iter().any(|machine| machine.misses(path)),
+            Act::RepairLink { stores } => !cuts_of(self.site, stores).is_empty(),
+            Act::AddServer { .. } => machines.iter().any(|machine| machine.state == State::Spare),
+            Act::DeleteKeys { .. } => self.clients.has_junk(),
+            Act::Run { .. } | Act::Wait { .. } => true,
+            Act::Inspect { .. } => false,
+        }
+    }
+}
+
+/// The places of the living machines that an act is about. Without a store it is about the server that has asked for
+/// it, or else about all servers.
+fn targets(site: &Site, problem: &Problem, act: &Act) -> Vec<usize> {
+    let (Act::Start { store } | Act::Stop { store } | Act::ReplaceDisk { store } | Act::FreeSpace { store }) = act
+    else {
+        return Vec::new();
+    };
+    let is_meant = |place: &usize| match (store, problem.place) {
+        (_, Some(asker)) => *place == asker,
+        (Some(store), None) => site.machines[*place].store == Some(*store),
+        (None, None) => true,
+    };
+    (0..site.machines.len()).filter(|place| site.machines[*place].is_in_use()).filter(is_meant).collect()
+}
+
+/// The broken links among these stores. For one store all its links count, and for no store all links.
+fn cuts_of(site: &Site, stores: &[u64]) -> Vec<(usize, usize)> {
+    let places = Vec::from_iter(stores.iter().filter_map(|store| site.place_of(*store)));
+    let ends = |(one, other): &(usize, usize)| places.iter().filter(|place| [one, other].contains(place)).count();
+    site.cuts().filter(|cut| ends(cut) >= stores.len().min(2)).collect()
+}
+
+/// Does what the choice says. The error is the output of a refused command.
+pub async fn act(choice: &Choice, site: &mut Site, clients: &Clients, first_fault: Duration) -> Result<(), String> {
+    let Choice { problem, act } = choice;
+    site.clock.tell(format_args!("ACT {act:?} for {}", problem.identity()));
+    for place in targets(site, problem, act) {
+        let machine = &mut site.machines[place];
+        match act {
+            Act::Start { .. } if machine.state != State::Running => machine.start(),
+            Act::Stop { .. } => machine.halt(State::Retired),
+            Act::ReplaceDisk { .. } => {
+                machine.halt(State::Off);
+                machine.empty_disk();
+                machine.start();
+            }
+            Act::FreeSpace { .. } if machine.disk.has_foreign_file() => machine.disk.remove_foreign_file(),
+            _ => {}
+        }
+    }
+    match act {
+        Act::Run { args } => {
+            let Err(said) = run(args, site, clients, first_fault).await else { return Ok(()) };
+            // For example, a recovery has found a worse loss than health has foreseen.
+            match said.lines().find_map(remedies_in).as_deref() {
+                Some([Remedy { act: Act::Run { args }, .. }, ..]) => run(args, site, clients, first_fault).await?,
+                _ => return Err(said),
+            }
+        }
+        Act::RestoreFiles { path } => {
+            site.machines.iter_mut().filter(|it| it.misses(path)).for_each(|it| it.restore(path))
+        }
+        Act::RepairLink { stores } => {
+            cuts_of(site, stores).into_iter().for_each(|(one, other)| site.set_cut(one, other, false))
+        }
+        Act::AddServer { labels } => {
+            let spare =
+                site.machines.iter_mut().find(|machine| machine.state == State::Spare).expect("it was possible");
+            spare.commission(labels.get("zone").and_then(|zone| zone.chars().next()));
+        }
+        Act::DeleteKeys { .. } => {
+            if let Some(machine) = site.in_use().find(|machine| machine.state == State::Running) {
+                clients.delete_junk(&machine.etcd_address).await;
+            }
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+async fn run(args: &[String], site: &Site, clients: &Clients, first_fault: Duration) -> Result<(), String> {
+    let words = Vec::from_iter(["--json"].into_iter().chain(args.iter().map(String::as_str)));
+    let outcome = site.ctl(&words).await;
+    // A recovery that has failed halfway may have lost writes too.
+    match words.windows(2).find(|pair| pair[0] == "--accept").map(|pair| pair[1]) {
+        // A survivor may have missed all writes since the first fault.
+        Some("newest") => clients.forgive(first_fault.saturating_sub(REACTION)),
+        Some(_) => clients.forgive(Duration::ZERO),
+        None => {}
+    }
+    outcome.map(drop)
+}
