@@ -159,17 +159,21 @@ fn a_store_with_a_bad_sector_in_its_wal_waits_for_the_file_or_for_an_order() {
             assert!(ended.status.code() == Some(1) && ended.log.contains("Input/output error"), "{}", ended.log);
             cluster.stores[2].start();
             assert_eq!(reach(cluster, "suspected", "").await, old);
-            assert!(!dir.join("DAMAGED").exists());
         };
 
+        // An older mark must not keep the engines shut when the file is back.
+        fs::write(dir.join("DAMAGED"), "unreadable\none wrong read\n").unwrap();
         spoil(&mut cluster).await;
         fs::remove_file(&link).unwrap();
         let note = dir.join("READ_ERROR");
         until("the store opens", async || (!note.exists()).then_some(()).ok_or("the note stays".to_owned())).await;
         assert_eq!(cluster.store_id(2).await, old);
+        let mark = dir.join("DAMAGED");
+        until("the store heals", async || (!mark.exists()).then_some(()).ok_or("the mark stays".to_owned())).await;
 
         cluster.stores[2].kill();
         spoil(&mut cluster).await;
+        assert!(!mark.exists());
         until("the order is taken", async || cluster.ctl(&["store", "rebuild", &old.to_string()])).await;
         reach(&cluster, "rebuilt", &format!("store {old} ")).await;
         assert!(!note.exists(), "the note belongs to the old store");

@@ -26,6 +26,8 @@ pub enum OnDamage {
     Rebuild,
     /// The engines stay shut, and the server only asks for the permit.
     StayShut,
+    /// The same, but only until the file that `READ_ERROR` names can be read again.
+    AwaitFile,
 }
 
 /// What the process does after its store has failed.
@@ -63,7 +65,7 @@ impl StoreNode {
                 embed::engines::note_failed_read(&disk, &first_clause(&error), logger);
                 if has_failed_before && can_wait() {
                     warn!(logger, "the store does not open, because a file cannot be read"; "reason" => %error);
-                    return start(OnDamage::StayShut);
+                    return start(OnDamage::AwaitFile);
                 }
                 Err(error)
             }
@@ -95,15 +97,16 @@ impl StoreNode {
         let can_wait = rebuild_requester(dir).is_some();
         let is_marked = disk.damage().is_some_and(|damage| damage.kind == DamageKind::Unreadable);
         // With either file no compaction runs, so the store may last, and vote. It gets one such try.
-        let next = if self.handle().soundness().is_held_since_start { OnDamage::StayShut } else { OnDamage::Rebuild };
+        let has_had_try = self.handle().soundness().is_held_since_start;
+        let next = |shut| AfterFailure::Start(if has_had_try { shut } else { OnDamage::Rebuild });
         match self.started.role.observer.cause() {
             Some(Cause::Copy) => AfterFailure::ExitForGood,
             _ if config.server.single => AfterFailure::Exit,
             _ if damaged::has_begun(dir) => AfterFailure::Start(OnDamage::Rebuild),
             // After that, because a rebuild ends with the removal of the old store.
             Some(Cause::Removed) => AfterFailure::ExitForGood,
-            Some(Cause::Damage) if can_wait && is_marked => AfterFailure::Start(next),
-            Some(Cause::FailedRead) if can_wait && disk.failed_read().is_some() => AfterFailure::Start(next),
+            Some(Cause::Damage) if can_wait && is_marked => next(OnDamage::StayShut),
+            Some(Cause::FailedRead) if can_wait && disk.failed_read().is_some() => next(OnDamage::AwaitFile),
             _ => AfterFailure::Exit,
         }
     }
@@ -113,11 +116,12 @@ impl StoreNode {
 pub(super) fn shut_store(dir: &Path, on_damage: OnDamage) -> Option<(Identity, WhyShut, DataDisk)> {
     let identity = rebuild_requester(dir).filter(|_| on_damage != OnDamage::Report && !damaged::has_begun(dir))?;
     let disk = DataDisk::open(dir).ok().filter(|disk| !disk.is_banned())?;
-    let reason = match disk.damage() {
-        Some(damage) if damage.kind == DamageKind::WentBack => WhyShut::Damage(damage),
-        _ if on_damage != OnDamage::StayShut => return None,
-        Some(damage) => WhyShut::Damage(damage),
-        None => WhyShut::FailedRead(disk.failed_read()?, SectorWatch::default()),
+    let reason = match (disk.damage(), on_damage) {
+        (Some(damage), _) if damage.kind == DamageKind::WentBack => WhyShut::Damage(damage),
+        (damage, OnDamage::StayShut) => WhyShut::Damage(damage?),
+        // The file `DAMAGED` may be there too. But with that alone the store can run, and its vote may be needed.
+        (_, OnDamage::AwaitFile) => WhyShut::FailedRead(disk.failed_read()?, SectorWatch::default()),
+        (_, OnDamage::Report | OnDamage::Rebuild) => return None,
     };
     Some((identity, reason, disk))
 }
