@@ -53,10 +53,12 @@ impl Placement {
         Remedy::wait_for_copied_mib((cluster.counts(store).bytes.saturating_sub(moved) >> 20) + cluster.peers(store))
     }
 
-    /// A start for each store that is not heard of, except for `store`.
+    /// A start for each store that is not heard of, except for `store`. A damaged store gets none here: its server may
+    /// run with shut engines, or as a new store, and its own repair names its steps.
     pub fn starts_of_others(&self, now: Instant, store: StoreId) -> Vec<Remedy> {
+        let damaged = &self.context(now).policy.damaged;
         let absent = self.cluster().stores().filter(|other| other.id != store && !other.is_connected(now));
-        absent.map(|other| Remedy::start(other.id)).collect()
+        absent.filter(|other| !damaged.contains(&other.id)).map(|other| Remedy::start(other.id)).collect()
     }
 
     /// A new server that can take the replicas of `store`. It needs that store's widest location, such as its zone, and

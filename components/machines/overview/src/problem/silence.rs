@@ -10,7 +10,7 @@ use types::Remedy;
 use types::remedy::Condition;
 
 use super::{Kind, Problem, agree, steps};
-use crate::answers::{Region, Store};
+use crate::answers::{Damage, Region, Store};
 use crate::hosting::Mode;
 use crate::isolation::voters;
 use crate::poll::Poll;
@@ -21,8 +21,10 @@ use crate::summary::RegionSummary;
 const DISCONNECTED_AFTER: Duration = Duration::from_secs(20);
 
 pub(super) fn find(poll: &Poll, summary: &RegionSummary) -> Vec<Problem> {
-    // The server of a store that is set aside runs, and the store's damage is the problem.
-    let stores = poll.stores.iter().filter(|store| !store.is_set_aside());
+    // The coordinator misses a store that is shut or set aside. But its server runs, and its damage is the problem.
+    let damage = |store: &Store| poll.probes.answers.get(&store.id())?.damage.as_ref();
+    let is_shut = |store: &Store| damage(store).is_some_and(|damage| damage.is_shut);
+    let stores = poll.stores.iter().filter(|store| !store.is_set_aside() && !is_shut(store));
     stores.filter_map(|store| of_store(poll, summary, store)).collect()
 }
 
@@ -91,8 +93,9 @@ fn is_unheard(poll: &Poll, store: &Store) -> bool {
 /// Adds the last resort to a problem about a lost quorum: a recovery without the stores that have failed. It names all
 /// of them, because a recovery needs all other stores.
 pub(super) fn offer_recovery(poll: &Poll, text: &mut String, steps: &mut Vec<Remedy>) {
-    // A store with shut engines answers, but never votes again (H5).
-    let shut = poll.probes.answers.iter().filter(|(_, now)| now.damage.as_ref().is_some_and(|damage| damage.is_shut));
+    // A store that confirmed damage keeps shut answers, but never votes again. One that waits for its disk may (H5).
+    let is_final = |damage: &Damage| damage.is_shut && damage.is_lasting;
+    let shut = poll.probes.answers.iter().filter(|(_, now)| now.damage.as_ref().is_some_and(is_final));
     let failed: BTreeSet<u64> =
         poll.probes.silent.iter().chain(shut.map(|(store, _)| store)).map(|store| store.0).collect();
     let has_survivor = poll.probes.answers.keys().any(|store| !failed.contains(&store.0));

@@ -476,6 +476,20 @@ fn stores_with_shut_engines_are_named_for_a_recovery() {
 }
 
 #[test]
+fn stores_that_wait_for_their_disks_get_no_recovery_and_no_repair_of_the_network() {
+    let mut poll = proven();
+    for store in [2, 3] {
+        let damage = json!({ "cause": "Input/output error", "is_shut": true });
+        let now = serde_json::from_value(json!({ "state": "starting", "damage": damage })).unwrap();
+        poll.probes.answers.insert(StoreId(store), now);
+        poll.stores[store as usize - 1].store.state_name = "Disconnected".to_owned();
+    }
+    let problems = find(&poll);
+    assert!(problems.iter().any(|problem| problem.kind == Kind::StoreDamaged), "{problems:?}");
+    assert!(problems.iter().flat_map(|problem| &problem.remedies).all(types::Remedy::is_passive), "{problems:?}");
+}
+
+#[test]
 fn keys_without_a_whole_replica_or_with_two_histories_are_named() {
     let mut poll = proven();
     for (store, regions) in [(1, vec![7, 9]), (2, vec![7, 9]), (3, vec![9])] {
