@@ -202,11 +202,11 @@ impl Rebuilder {
     pub(super) async fn add_to(&self, stats: &mut StoreStats) {
         let soundness = stats.soundness.get_or_insert_default();
         let mut server = self.server.lock().clone();
-        if soundness.damage.is_some() {
+        let is_sound = soundness.damage.is_none() && soundness.suspicion.is_none();
+        if !is_sound {
             let dir = self.dir.clone();
             server.has_diverged = spawn_blocking(move || !damaged::diverged(&dir).is_empty()).await.unwrap_or(true);
         }
-        let is_sound = soundness.damage.is_none() && soundness.suspicion.is_none();
         if server.has_moved && is_sound && self.started.elapsed() >= SETTLING {
             let (dir, ident, address, logger) =
                 (self.dir.clone(), self.ident, server.address.clone(), self.logger.clone());

@@ -8,7 +8,7 @@ use proto::coordinator::suspicion::Left;
 use types::remedy::{Advice, Condition};
 use types::{Remedy, StoreId, level};
 
-use super::step::Step;
+use super::step::{Step, objection};
 use super::{Case, Facts, Repairs};
 use crate::contract::repair::RepairStatus;
 
@@ -111,7 +111,9 @@ impl Repairs {
                 vec![Remedy::wait("its scrub, counted in bytes", *left, STEP_TIME)]
             }
             Step::Suspected(Some(Left::Seconds(left))) => {
-                let can_rebuild = case.server.is_some() && meta.level.reached >= level::REBUILD;
+                // An order overrides each objection, and the words of this step name none.
+                let is_harmless = case.server.as_ref().is_some_and(|server| objection(facts, store, server).is_none());
+                let can_rebuild = is_harmless && meta.level.reached >= level::REBUILD;
                 let takes_order = can_rebuild && self.check_members(facts, store).is_ok();
                 let order = takes_order.then(|| order(facts, store, case));
                 [Remedy::wait("that verdict, counted in seconds", *left, STEP_TIME)]

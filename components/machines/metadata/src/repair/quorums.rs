@@ -13,7 +13,7 @@ use proto::coordinator::{Proof, Quorum};
 use types::{Instant, Peer, RegionId, StoreId, Term, planted};
 
 use super::step::Step;
-use super::{Facts, Repairs};
+use super::{Case, Facts, Repairs};
 
 /// How long a proof is valid, counted from the moment at which its inquiry left the coordinator.
 const FRESH: Duration = Duration::from_secs(5);
@@ -107,11 +107,14 @@ impl Repairs {
         let now = facts.at.now;
         let evidence = |other: StoreId| self.evidence.get(&other).filter(|found| other != store && found.is_fresh(now));
         let is_scrubbed = |other| evidence(other).is_some_and(|found| found.is_scrubbed_since(damaged_since));
+        // A store whose whole disk may be away stops at its next read.
+        let may_be_away = |case: &Case| case.suspicion.as_ref().is_some_and(|suspicion| suspicion.left.is_none());
+        let still_works = |other| self.cases.get(&other).is_some_and(|case| !may_be_away(case));
         for region in regions_of(facts, store) {
             let id = region.id();
             let is_sound = |other| evidence(other).is_some_and(|found| !found.unsound.contains(&id));
             let is_whole = |other| is_scrubbed(other) && is_sound(other) && !self.is_damaged(other);
-            let counts = |other| is_whole(other) || is_ordered && self.is_damaged(other) && evidence(other).is_some();
+            let counts = |other| is_whole(other) || is_ordered && still_works(other) && evidence(other).is_some();
             let leader = Some(region.leader.store_id).filter(|leader| is_whole(*leader));
             let quorum = leader.and_then(evidence).and_then(|found| found.quorums.get(&id));
             let quorum = quorum.filter(|quorum| quorum.conf_ver == region.descriptor.epoch.conf_ver);

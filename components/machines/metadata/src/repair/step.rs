@@ -140,7 +140,8 @@ impl Repairs {
         let needs_order = |reason: &str| Some(Step::NeedsOrder(reason.to_owned()));
         // `cases` has only the other damaged stores here: the caller has taken this store's case out.
         let others = || self.cases.keys().copied().filter(|other| !meta.is_permitted(*other));
-        if let Some(other) = others().find(|other| matches!(self.cases[other].step, Step::Drain | Step::Draining)) {
+        let goes_first = |step: &Step| matches!(step, Step::Suspected(_) | Step::Drain | Step::Draining);
+        if let Some(other) = others().find(|other| goes_first(&self.cases[other].step)) {
             return Some(Step::After(other));
         }
         if let Some(other) = others().next() {
@@ -171,7 +172,7 @@ impl Repairs {
 }
 
 /// Returns why neither the drain nor the rebuild of a store may begin without a person.
-fn objection(facts: Facts<'_>, store: StoreId, server: &Server) -> Option<&'static str> {
+pub(super) fn objection(facts: Facts<'_>, store: StoreId, server: &Server) -> Option<&'static str> {
     let has_address = facts.meta.stores.get(&store).is_some_and(|record| record.description.address == server.address);
     let reasons = [
         (!facts.placement.config().enable_rebuild, "schedule.enable-rebuild is false"),
@@ -211,10 +212,10 @@ impl Step {
     }
 
     /// Returns whether the members of the store's regions allow its repair, so that the repair is under way or needs
-    /// only a command.
+    /// only a command. A suspicion counts too, because its verdict comes by itself.
     pub(super) fn has_way(&self) -> bool {
         let lacks_members = matches!(self, Self::NeedsServer(_) | Self::After(_) | Self::Unheard | Self::NoQuorum(_));
-        !lacks_members && !matches!(self, Self::Suspected(_) | Self::Alone | Self::OnlyReports | Self::NeedsUpgrade)
+        !lacks_members && !matches!(self, Self::Alone | Self::OnlyReports | Self::NeedsUpgrade)
     }
 
     pub(super) fn needs_proofs(&self) -> bool {

@@ -200,6 +200,39 @@ fn a_suspicion_waits_for_an_order_and_its_end_ends_the_order() {
 }
 
 #[test]
+fn a_suspicion_names_no_order_that_would_delete_diverged_writes() {
+    let mut cluster = Cluster::new();
+    let soundness = cluster.damaged.soundness.as_mut().unwrap();
+    soundness.damage = None;
+    soundness.suspicion = Some(Suspicion { cause: "12.sst".to_owned(), left: Some(Left::Seconds(590)) });
+    cluster.server().has_diverged = true;
+    assert!(!cluster.run(2));
+    let remedies = cluster.bench.view().repair(3.into()).unwrap().remedies;
+    assert!(matches!(remedies[..], [types::Remedy::Wait { .. }]), "{remedies:?}");
+}
+
+#[test]
+fn no_rebuild_rests_on_a_store_whose_disk_may_be_away() {
+    let mut cluster = Cluster::new();
+    cluster.sound = vec![1];
+    let run = |cluster: &mut Cluster, left| {
+        (0..5).fold(false, |_, _| {
+            let mut stats = stats(2, 2, None, &[]);
+            stats.soundness.as_mut().unwrap().suspicion = Some(Suspicion { cause: "7.sst".to_owned(), left });
+            let inquiry = cluster.report(stats.clone()).inquiry;
+            stats.soundness.as_mut().unwrap().proof = Some(Proof { inquiry, ..Proof::default() });
+            cluster.report(stats);
+            cluster.run(1)
+        })
+    };
+    assert!(!run(&mut cluster, None));
+    cluster.shows(3, "waiting", "that of store 2 has ended. Wait for its disk");
+    cluster.order(3).unwrap();
+    assert!(!run(&mut cluster, None));
+    assert!(run(&mut cluster, Some(Left::Seconds(590))), "a store with one bad file still votes");
+}
+
+#[test]
 fn the_permit_needs_a_fresh_proof_of_a_scrubbed_quorum() {
     let mut cluster = Cluster::new();
     cluster.scrubbed_ago_ms = Some(3_600_000);
