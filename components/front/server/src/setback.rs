@@ -22,14 +22,15 @@ pub enum Setback {
     UnusableFile(PathBuf),
     /// The disk is full.
     DiskFull,
-    /// The store never serves again from this directory: it is removed, banned or a copy, or its disk has gone back.
+    /// The store never serves again from this directory: it is removed, banned or a copy.
     Retired,
     /// The data are damaged, and no start repairs them.
     Damaged,
     /// The data are damaged, and the next start asks for a rebuild.
     Rebuildable,
-    /// A read has failed with EIO. The next start runs no compaction, and the disk may also come back.
-    FailedRead,
+    /// The disk has failed, and the next start may do better: it runs no compaction, and checks the files or asks for a
+    /// rebuild.
+    DiskFailed,
 }
 
 /// What is left of a process's data when its directory is lost.
@@ -56,18 +57,26 @@ impl Setback {
             | NodeError::Pd(PdError::Refused { kind: ErrorType::StoreTombstone, .. }) => Self::Retired,
             NodeError::Damaged(_) => Self::Rebuildable,
             _ if error.is_damage() => Self::Damaged,
-            _ if error.is_failed_read() => Self::FailedRead,
+            _ if error.is_failed_read() => Self::DiskFailed,
             _ => return None,
         })
     }
 
-    pub(crate) fn of_store(error: &StoreError) -> Option<Self> {
+    /// The same for the error that has stopped a running store. That store has left a note for its next start (H2, H3).
+    pub(crate) fn of_stop(error: &StoreError) -> Option<Self> {
+        let is_noted =
+            matches!(error, StoreError::WentBack { .. }) || error.of_engine().is_some_and(EngineError::is_damaged_file);
+        if is_noted { Some(Self::DiskFailed) } else { Self::of_store(error) }
+    }
+
+    fn of_store(error: &StoreError) -> Option<Self> {
         Some(match error {
             StoreError::MissingFolder { .. } => Self::MissingFolder,
-            StoreError::Banned { .. } | StoreError::WentBack { .. } => Self::Retired,
+            StoreError::Banned { .. } => Self::Retired,
+            StoreError::WentBack { .. } => Self::Damaged,
             _ if matches!(error.of_engine(), Some(EngineError::DiskFull { .. })) => Self::DiskFull,
             _ if is_store_damage(error) => Self::Damaged,
-            _ if error.of_engine().is_some_and(EngineError::is_failed_read) => Self::FailedRead,
+            _ if error.of_engine().is_some_and(EngineError::is_failed_read) => Self::DiskFailed,
             _ => return None,
         })
     }
@@ -92,7 +101,7 @@ impl Setback {
             // The directory may hold the last copy of some keys, and only the cluster can tell.
             Self::Damaged => vec![replace(Some(Condition::LostForGood))],
             Self::Rebuildable => vec![Remedy::Start { store: None }],
-            Self::FailedRead => vec![Remedy::Start { store: None }, replace(Some(Condition::LostForGood))],
+            Self::DiskFailed => vec![Remedy::Start { store: None }, replace(Some(Condition::LostForGood))],
         }
     }
 }
@@ -117,6 +126,14 @@ mod tests {
         for survivors in [Survivors::Stores, Survivors::None] {
             assert_eq!((&missing(survivors)[0], &missing(survivors)[1]["do"]), (&restore, &json!("inspect")));
         }
+    }
+
+    #[test]
+    fn a_single_server_that_has_read_a_bad_checksum_is_started_before_any_restore() {
+        let error =
+            EngineError::Corruption { engine: "state", cause: "Corruption: block checksum mismatch".to_owned() };
+        let remedies = Setback::of_stop(&error.into()).unwrap().remedies(Path::new("data"), Survivors::None);
+        assert!(matches!(remedies[..], [Remedy::Start { .. }, Remedy::Inspect { .. }]), "{remedies:?}");
     }
 
     #[test]

@@ -102,7 +102,7 @@ impl StoreObserver for NodeObserver {
 
     fn store_failed(&self, error: &StoreError) {
         self.observers.iter().for_each(|observer| observer.store_failed(error));
-        self.setback.get_or_init(|| Setback::of_store(error));
+        self.setback.get_or_init(|| Setback::of_stop(error));
         self.cause.get_or_init(|| match error.of_engine() {
             _ if is_store_damage(error) => Cause::Damage,
             Some(error) if error.is_failed_read() => Cause::FailedRead,
