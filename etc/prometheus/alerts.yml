@@ -9,8 +9,9 @@ groups:
       - alert: RaftyardStoreUnreachable
         # It is silent while each unreachable store has no replica: RaftyardStoreVacant fires then.
         expr: >
-          up{job="raftyard-store"} == 0 unless on (cluster)
-          max by (cluster) (raftyard_health_problems{kind="store-vacant"}) >= count by (cluster) (up{job="raftyard-store"} == 0)
+          (up{job="raftyard-store"} unless on (cluster)
+          max by (cluster) (raftyard_health_problems{kind="store-vacant"}) >= count by (cluster) (up{job="raftyard-store"} == 0))
+          == 0
         for: 30s
         labels: {severity: critical}
         annotations:
