@@ -274,6 +274,9 @@ impl Placement {
             self.policy.damaged.remove(&store);
         } else if self.policy.damaged.insert(store) {
             self.waiting.extend(self.controller.give_up_target(now, store, "the store it adds a peer to is damaged"));
+            let is_damaged = |store| self.policy.damaged.contains(&store);
+            let why = "the store that was to lead is damaged";
+            self.waiting.extend(self.controller.give_up_transfers(now, why, is_damaged));
         }
     }
 
@@ -362,7 +365,8 @@ impl Placement {
         let absences = &mut self.policy.absences;
         absences.hear_neighbours(now, witness, silent.iter().copied().filter(is_neighbour).collect());
         if !silent.is_empty() {
-            self.waiting.extend(self.controller.give_up_transfers(now, |store| absences.is_away(store)));
+            let why = "the store that was to lead is away";
+            self.waiting.extend(self.controller.give_up_transfers(now, why, |store| absences.is_away(store)));
         }
     }
 

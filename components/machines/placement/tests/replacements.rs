@@ -1,6 +1,6 @@
 //! The data of a store that is replaced move once (B15).
 
-use placement::{DownPeer, Obstacle, PlacementConfig, Unfit};
+use placement::{DownPeer, Obstacle, PlacementConfig, Scheduler, Unfit};
 use types::StoreId;
 
 use crate::common::{Bench, region};
@@ -74,6 +74,40 @@ fn a_replica_in_danger_goes_to_any_store() {
         let elsewhere = 48 - replicas(&bench, OLD) - replicas(&bench, NEW);
         assert!(elsewhere >= 15, "danger {at}: {elsewhere}");
     }
+}
+
+#[test]
+fn a_damaged_store_keeps_its_zone_while_its_spare_is_at_a_limit() {
+    let location_labels = vec!["zone".to_owned()];
+    let mut bench = Bench::new(PlacementConfig { store_limit: 3, location_labels, ..PlacementConfig::default() }, 0);
+    (1..).zip(["b", "c", "a", "a", "c"]).for_each(|(store, zone)| bench.add_store(store, &[("zone", zone)]));
+    bench.hear_stores();
+    for id in 1..=48 {
+        bench.set(region(id, &[1, 2, 3]));
+    }
+    bench.placement.set_paused(Scheduler::ALL.into());
+    bench.placement.set_damaged(bench.now, StoreId(3), true);
+    bench.leave(3, &[("zone", "a")]);
+    for _ in 0..30 {
+        work(&mut bench);
+        assert_eq!(replicas(&bench, 3) + replicas(&bench, 4), 48);
+    }
+    assert_eq!(replicas(&bench, 3), 0);
+}
+
+#[test]
+fn a_drain_does_not_wait_long_for_a_store_that_never_reports() {
+    let mut bench = Bench::new(PlacementConfig::default(), OLD);
+    for id in 1..=12 {
+        bench.set(region(id, &[0, 1, 2].map(|next| (id + next) % 6 + 1)));
+    }
+    (0..3).for_each(|_| work(&mut bench));
+    bench.placement.set_store(bench.now, StoreId(NEW), &Default::default(), false);
+    bench.leave(OLD, &[]);
+    work(&mut bench);
+    assert_eq!(replicas(&bench, OLD), 6);
+    (0..5).for_each(|_| work(&mut bench));
+    assert_eq!(replicas(&bench, OLD), 0);
 }
 
 #[test]

@@ -380,11 +380,16 @@ impl Controller {
         })
     }
 
-    /// Ends the schedulers' operators that wait to give a leadership to stores that are away, and gives their regions.
-    pub(crate) fn give_up_transfers(&mut self, now: Instant, is_away: impl Fn(StoreId) -> bool) -> Vec<RegionId> {
-        self.give_up(now, "the store that was to lead is away", |operator| {
+    /// Ends the schedulers' operators that wait to give a leadership to unfit stores, and gives their regions.
+    pub(crate) fn give_up_transfers(
+        &mut self,
+        now: Instant,
+        why: &str,
+        is_unfit: impl Fn(StoreId) -> bool,
+    ) -> Vec<RegionId> {
+        self.give_up(now, why, |operator| {
             matches!(operator.origin, Origin::Scheduler(_))
-                && matches!(operator.remaining().next(), Some(Step::TransferLeader { to }) if to.iter().all(|peer| is_away(peer.store_id)))
+                && matches!(operator.remaining().next(), Some(Step::TransferLeader { to }) if to.iter().all(|peer| is_unfit(peer.store_id)))
         })
     }
 

@@ -40,6 +40,19 @@ fn the_only_whole_store_leads_although_it_is_evicted_and_slow() {
 }
 
 #[test]
+fn a_transfer_to_a_store_ends_with_its_damage() {
+    let mut world = World::new(PlacementConfig::default(), 3, 0);
+    for id in 1..=30 {
+        world.add_region(id, &[1, 2, 3]);
+        world.stuck.insert(id.into());
+    }
+    world.run(40);
+    assert!(world.bench.placement.operators().count() > 0);
+    damage(&mut world, &[2, 3]);
+    assert_eq!(world.bench.placement.operators().count(), 0);
+}
+
+#[test]
 fn a_drain_ends_although_no_leader_may_move_alone() {
     let mut world = paused(4);
     world.bench.leave(1, &[]);
