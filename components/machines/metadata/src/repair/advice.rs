@@ -8,7 +8,7 @@ use proto::coordinator::suspicion::Left;
 use types::remedy::{Advice, Condition};
 use types::{Remedy, StoreId, level};
 
-use super::step::{Step, objection};
+use super::step::{Step, can_drain, objection};
 use super::{Case, Facts, Repairs};
 use crate::contract::repair::RepairStatus;
 
@@ -121,10 +121,17 @@ impl Repairs {
                     .chain(order.into_iter().flatten())
                     .collect()
             }
-            Step::Suspected(None) => vec![Remedy::wait("its disk", 1, OUTAGE_TIME), Remedy::inspect(SUSPICION_PAGE)],
+            Step::Suspected(None) => {
+                // No verdict ever comes from a disk that stays away, and only a person knows that it will.
+                let replace = Remedy::ReplaceDisk { store: Some(store), only_if: Some(Condition::LostForGood) };
+                let is_only_case = self.cases.keys().all(|other| *other == store);
+                let is_dispensable = is_only_case && self.check_members(facts, store).is_ok();
+                let last_resort = if is_dispensable { replace } else { Remedy::inspect(SUSPICION_PAGE) };
+                vec![Remedy::wait("its disk", 1, OUTAGE_TIME), last_resort]
+            }
             Step::Alone => vec![Remedy::inspect("docs/backup.md#restore-a-backup")],
             Step::OnlyReports if is_leaving => placement.drain_remedies(at.now, store),
-            Step::OnlyReports if others_suffice() => vec![Remedy::run(&format!("store remove {store}"))],
+            Step::OnlyReports if can_drain(facts, store) => vec![Remedy::run(&format!("store remove {store}"))],
             Step::OnlyReports => vec![placement.addition_like(store)],
             Step::NeedsUpgrade => vec![Remedy::run_irreversible("upgrade finish", Condition::NotWanted)],
             Step::NeedsOrder(_) => order(facts, store, case),

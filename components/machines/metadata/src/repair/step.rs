@@ -140,8 +140,13 @@ impl Repairs {
         let needs_order = |reason: &str| Some(Step::NeedsOrder(reason.to_owned()));
         // `cases` has only the other damaged stores here: the caller has taken this store's case out.
         let others = || self.cases.keys().copied().filter(|other| !meta.is_permitted(*other));
-        let goes_first = |step: &Step| matches!(step, Step::Suspected(_) | Step::Drain | Step::Draining);
-        if let Some(other) = others().find(|other| goes_first(&self.cases[other].step)) {
+        let goes_first = |case: &Case| match case.step {
+            // A drain goes on without its store. A verdict comes only from a store that runs.
+            Step::Drain | Step::Draining => true,
+            Step::Suspected(_) => !case.is_silent(at.now),
+            _ => false,
+        };
+        if let Some(other) = others().find(|other| goes_first(&self.cases[other])) {
             return Some(Step::After(other));
         }
         if let Some(other) = others().next() {
@@ -195,7 +200,7 @@ fn is_leaving(facts: Facts<'_>, store: StoreId) -> bool {
 }
 
 /// Returns whether other stores can take all replicas of `store`, so that no region loses isolation or breaks its rule.
-fn can_drain(facts: Facts<'_>, store: StoreId) -> bool {
+pub(super) fn can_drain(facts: Facts<'_>, store: StoreId) -> bool {
     let Facts { at, meta, placement, .. } = facts;
     !is_leaving(facts, store)
         && meta.check_others_suffice(placement, at.now, store).is_ok()

@@ -233,6 +233,39 @@ fn no_rebuild_rests_on_a_store_whose_disk_may_be_away() {
 }
 
 #[test]
+fn a_disk_that_stays_away_is_replaced_if_the_others_have_a_quorum() {
+    let last_resort = |cluster: &Cluster| cluster.bench.view().repair(3.into()).unwrap().remedies.pop().unwrap();
+    let mut cluster = Cluster::new();
+    let soundness = cluster.damaged.soundness.as_mut().unwrap();
+    soundness.damage = None;
+    soundness.suspicion = Some(Suspicion { cause: "12.sst".to_owned(), left: None });
+    cluster.run(2);
+    let only_if = Some(types::remedy::Condition::LostForGood);
+    assert_eq!(last_resort(&cluster), types::Remedy::ReplaceDisk { store: Some(StoreId(3)), only_if });
+    cluster.sound = vec![1];
+    cluster.run(25);
+    assert!(matches!(last_resort(&cluster), types::Remedy::Inspect { .. }), "store 2 is silent");
+    cluster.spoil(2);
+    cluster.run(2);
+    assert!(matches!(last_resort(&cluster), types::Remedy::Inspect { .. }), "store 2 is damaged");
+}
+
+#[test]
+fn no_repair_waits_for_the_verdict_of_a_dead_store() {
+    let mut cluster = Cluster::new();
+    cluster.register(4, 4).unwrap();
+    let mut suspect = stats(4, 4, None, &[]);
+    suspect.soundness.as_mut().unwrap().suspicion = Some(Suspicion { cause: "7.sst".to_owned(), left: None });
+    cluster.report(suspect);
+    assert!(!cluster.run(5));
+    cluster.shows(3, "waiting", "that of store 4 has ended");
+    assert!(!cluster.run(20));
+    cluster.shows(3, "needs-operator", "store rebuild 3");
+    cluster.order(3).unwrap();
+    assert!(cluster.run(5));
+}
+
+#[test]
 fn the_permit_needs_a_fresh_proof_of_a_scrubbed_quorum() {
     let mut cluster = Cluster::new();
     cluster.scrubbed_ago_ms = Some(3_600_000);
@@ -334,6 +367,19 @@ fn a_store_that_only_reports_is_told_one_step_that_is_accepted() {
     cluster.bench.restart();
     cluster.run(2);
     assert_eq!(remedies(&cluster), [types::Remedy::inspect("docs/backup.md#restore-a-backup")]);
+}
+
+#[test]
+fn a_store_that_only_reports_is_not_removed_before_its_zone_has_another() {
+    let remedies = |cluster: &Cluster| cluster.bench.view().repair(StoreId(3)).unwrap().remedies;
+    let mut cluster = Cluster::in_zones(&["a", "b", "c", "a"]);
+    cluster.damaged.soundness.as_mut().unwrap().server = None;
+    cluster.run(2);
+    assert_eq!(remedies(&cluster), [types::Remedy::AddServer { labels: [("zone".into(), "c".into())].into() }]);
+    cluster.label(5, "zone", "c");
+    cluster.sound.push(5);
+    cluster.run(2);
+    assert_eq!(remedies(&cluster), [types::Remedy::run("store remove 3")]);
 }
 
 #[test]
