@@ -152,6 +152,11 @@ impl StoreIdentity {
     pub fn label(&self, key: &str) -> Option<&str> {
         self.labels.iter().find(|label| label.key == key).map(|label| label.value.as_str())
     }
+
+    /// The keys of its exclusive labels. The store takes only the regions of a rule that names each of them.
+    pub(crate) fn exclusive_labels(&self) -> impl Iterator<Item = &str> {
+        self.labels.iter().map(|label| label.key.as_str()).filter(|key| *key == "exclusive" || key.starts_with('$'))
+    }
 }
 
 /// A label.

@@ -66,6 +66,6 @@ impl Placement {
     pub fn addition_like(&self, store: StoreId) -> Remedy {
         let mut labels = self.cluster().store(store).map(|known| known.labels.clone()).unwrap_or_default();
         labels.retain(|key, _| !self.config().location_labels.iter().skip(1).any(|narrower| narrower == key));
-        Remedy::AddServer { labels }
+        Remedy::add_server(labels, &self.config().isolation_level)
     }
 }

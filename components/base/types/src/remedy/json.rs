@@ -42,6 +42,8 @@ enum Act {
     },
     AddServer {
         labels: BTreeMap<String, String>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        new_label: Option<String>,
     },
     DeleteKeys {
         prefix: String,
@@ -93,7 +95,7 @@ impl From<Remedy> for Fields {
             Remedy::RestoreFiles { path } => Act::RestoreFiles { path },
             Remedy::FreeSpace { store, bytes } => Act::FreeSpace { store: Store::of(store), bytes },
             Remedy::RepairLink { stores } => Act::RepairLink { stores: stores.into_iter().map(StoreId::get).collect() },
-            Remedy::AddServer { labels } => Act::AddServer { labels },
+            Remedy::AddServer { labels, new_label } => Act::AddServer { labels, new_label },
             Remedy::DeleteKeys { prefix } => Act::DeleteKeys { prefix },
             Remedy::Wait { what, left, within } => Act::Wait { what, left, within_seconds: within.as_secs() },
             Remedy::Inspect { page } => Act::Inspect { page },
@@ -117,7 +119,7 @@ impl From<Received> for Remedy {
             Act::RestoreFiles { path } => Self::RestoreFiles { path },
             Act::FreeSpace { store, bytes } => Self::FreeSpace { store: store.id(), bytes },
             Act::RepairLink { stores } => Self::RepairLink { stores: stores.into_iter().map(StoreId).collect() },
-            Act::AddServer { labels } => Self::AddServer { labels },
+            Act::AddServer { labels, new_label } => Self::AddServer { labels, new_label },
             Act::DeleteKeys { prefix } => Self::DeleteKeys { prefix },
             Act::Wait { what, left, within_seconds } => {
                 Self::Wait { what, left, within: Duration::from_secs(within_seconds) }

@@ -55,8 +55,9 @@ pub enum Remedy {
     FreeSpace { store: Option<StoreId>, bytes: u64 },
     /// Repair the network between these stores. One store alone stands for its links to all others.
     RepairLink { stores: Vec<StoreId> },
-    /// Start a new server with an empty data directory, and at least these labels.
-    AddServer { labels: BTreeMap<String, String> },
+    /// Start a new server with an empty data directory, and at least these labels. It also needs the label with the
+    /// key `new_label`, with a value that no other store has.
+    AddServer { labels: BTreeMap<String, String>, new_label: Option<String> },
     /// Delete keys with this prefix, if they are not wanted. That cannot be undone.
     DeleteKeys { prefix: String },
     /// Wait for something. Within the time, `left` falls, or the problem ends or gets another remedy.
@@ -85,6 +86,13 @@ impl Remedy {
     /// The start of a store's server.
     pub const fn start(store: StoreId) -> Self {
         Self::Start { store: Some(store) }
+    }
+
+    /// A new server with these labels. If the cluster has an isolation level, a server without that label gets no
+    /// replica. `isolation_level` is empty for a cluster without one.
+    pub fn add_server(labels: BTreeMap<String, String>, isolation_level: &str) -> Self {
+        let is_lacking = !isolation_level.is_empty() && !labels.contains_key(isolation_level);
+        Self::AddServer { labels, new_label: is_lacking.then(|| isolation_level.to_owned()) }
     }
 
     /// A wait. `what` completes the words "wait for".

@@ -55,10 +55,12 @@ impl fmt::Display for Remedy {
             Self::RepairLink { stores } => {
                 write!(f, "repair the network {} {}", if stores.len() == 1 { "of" } else { "between" }, many(stores))
             }
-            Self::AddServer { labels } if labels.is_empty() => f.write_str("add a store"),
-            Self::AddServer { labels } => {
-                let labels = Vec::from_iter(labels.iter().map(|(key, value)| format!("{key}={value}"))).join(",");
-                write!(f, "add a store with `--labels {}`", quoted(&labels))
+            Self::AddServer { labels, new_label } => {
+                let pairs = Vec::from_iter(labels.iter().map(|(key, value)| format!("{key}={value}"))).join(",");
+                let given = (!labels.is_empty()).then(|| format!("`--labels {}`", quoted(&pairs)));
+                let new = new_label.as_ref().map(|key| format!("a new value of the label {key:?}"));
+                let needs = Vec::from_iter(given.into_iter().chain(new)).join(" and ");
+                if needs.is_empty() { f.write_str("add a store") } else { write!(f, "add a store with {needs}") }
             }
             Self::DeleteKeys { prefix } if prefix.is_empty() => f.write_str("delete them"),
             Self::DeleteKeys { prefix } => write!(f, "delete those with the prefix {prefix:?}"),

@@ -180,7 +180,7 @@ impl Repairs {
 pub(super) fn objection(facts: Facts<'_>, store: StoreId, server: &Server) -> Option<&'static str> {
     let has_address = facts.meta.stores.get(&store).is_some_and(|record| record.description.address == server.address);
     let reasons = [
-        (!facts.placement.config().enable_rebuild, "schedule.enable-rebuild is false"),
+        (!facts.placement.config().enable_rebuild, "the setting schedule.enable-rebuild is false"),
         (server.has_moved || !has_address, "it runs at a new address, so it may be a copy"),
         (server.has_diverged, "it may hold the last copy of lost writes: copy its directory first"),
     ];

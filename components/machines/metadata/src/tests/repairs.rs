@@ -375,7 +375,7 @@ fn a_store_that_only_reports_is_not_removed_before_its_zone_has_another() {
     let mut cluster = Cluster::in_zones(&["a", "b", "c", "a"]);
     cluster.damaged.soundness.as_mut().unwrap().server = None;
     cluster.run(2);
-    assert_eq!(remedies(&cluster), [types::Remedy::AddServer { labels: [("zone".into(), "c".into())].into() }]);
+    assert_eq!(remedies(&cluster), [types::Remedy::add_server([("zone".into(), "c".into())].into(), "")]);
     cluster.label(5, "zone", "c");
     cluster.sound.push(5);
     cluster.run(2);

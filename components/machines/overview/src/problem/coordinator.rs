@@ -6,7 +6,7 @@ use types::{Remedy, StoreId};
 
 use super::steps::{self, Places};
 use super::{Kind, Problem, agree, count, name, silence};
-use crate::answers::Region;
+use crate::answers::{Region, Store};
 use crate::hosting::{Clock, Mode};
 use crate::isolation::{Locations, voters};
 use crate::poll::Poll;
@@ -75,7 +75,7 @@ fn awaits_copies(poll: &Poll) -> Problem {
     let mut steps = steps::reach_all(poll);
     let why = match poll.settings.replicas.filter(|replicas| joined < *replicas) {
         Some(replicas) => {
-            steps.push(Remedy::AddServer { labels: BTreeMap::new() });
+            steps.push(Remedy::add_server(BTreeMap::new(), &poll.settings.isolation_level));
             let more = count((replicas - joined) as u64, "more store");
             format!("{joined} of {replicas} stores run. It needs {more}, or a lower replication.max-replicas")
         }
@@ -116,15 +116,16 @@ fn too_few_voters(poll: &Poll, wanted: usize) -> Option<Problem> {
 /// The step that gives the coordinator its lacking voters: the wait for them, or a new server. A voter whose store
 /// runs needs no new server.
 fn new_voter(poll: &Poll, missing: &BTreeSet<u64>, lacking: usize) -> Option<Remedy> {
-    let voters = &poll.hosting.voters;
+    let locations = Locations::of(poll);
+    let working = Vec::from_iter(poll.hosting.voters.iter().copied().filter(|store| !missing.contains(store)));
+    let is_apart = |store: &Store| working.iter().all(|voter| locations.keeps_level(store.store.id, *voter));
     let runs = |store: &u64| poll.probes.answers.contains_key(&StoreId(*store));
-    if Places::of(poll).spares(voters).next().is_some() || missing.iter().any(runs) {
+    if Places::of(poll).coordinator_spares().into_iter().any(is_apart) || missing.iter().any(runs) {
         let wait = Remedy::wait("the coordinator's voters", lacking as u64, Remedy::COPY_TIME);
         return steps::cuts(poll).next().is_none().then_some(wait);
     }
-    let working = Vec::from_iter(voters.iter().copied().filter(|store| !missing.contains(store)));
-    let zone = Locations::of(poll).zone_for(&working, |_| true);
-    Some(Remedy::AddServer { labels: poll.settings.location_labels.first().cloned().zip(zone).into_iter().collect() })
+    let zone = poll.settings.location_labels.first().cloned().zip(locations.zone_for(&working, |_| true));
+    Some(Remedy::add_server(zone.into_iter().collect(), &poll.settings.isolation_level))
 }
 
 fn clock(&Clock { store_id, ahead_ms }: &Clock) -> Problem {

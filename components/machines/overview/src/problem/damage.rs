@@ -6,7 +6,7 @@ use std::time::Duration;
 use types::range::HexKey;
 use types::{Remedy, StoreId};
 
-use super::{Kind, Problem, agree, capital, name, steps};
+use super::{Kind, Problem, agree, capital, name, silence, steps};
 use crate::answers::{Region, Repair, Store};
 use crate::poll::Poll;
 
@@ -47,6 +47,10 @@ fn damaged(poll: &Poll, store: &Store) -> Option<Problem> {
     let own = poll.probes.answers.get(&id).and_then(|now| now.damage.as_ref());
     let repair = store.repair.as_ref().filter(|repair| repair.state != REBUILT);
     let cause = repair.map(|repair| &repair.cause).or(own.map(|own| &own.cause))?;
+    // No data depend on such a store. Its problem is its silence, whose remedies remove it.
+    if poll.probes.silent.contains(&id) && !store.is_set_aside() && silence::is_vacant(poll, store) {
+        return None;
+    }
     let regions = unreadable(poll, id).cloned().unwrap_or_default();
     let of = if regions.is_empty() { String::new() } else { format!(" in {}", name("region", &regions)) };
     let wait = |what, time| vec![Remedy::wait(what, 1, time), Remedy::inspect(Kind::StoreDamaged.page())];

@@ -22,7 +22,7 @@ pub(super) fn find(poll: &Poll) -> Option<Problem> {
              replica is enough, set a rule that says so. Three replicas need three stores."
         );
         let step = if stores < ENOUGH_STORES {
-            Remedy::AddServer { labels: BTreeMap::new() }
+            Remedy::add_server(BTreeMap::new(), &poll.settings.isolation_level)
         } else {
             Remedy::run("config set replication.max-replicas 3")
         };

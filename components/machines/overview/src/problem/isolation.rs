@@ -1,12 +1,12 @@
 //! Replicas that the failure of one location takes together.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use types::Remedy;
 
 use super::steps::Places;
 use super::{Kind, Problem, agree, capital, copies, count, name};
-use crate::answers::Region;
+use crate::answers::{Region, Store};
 use crate::isolation::{Locations, voters};
 use crate::poll::Poll;
 use crate::summary::RegionSummary;
@@ -29,7 +29,9 @@ pub(super) fn find(poll: &Poll, summary: &RegionSummary) -> Vec<Problem> {
         );
         let moving = poll.regions.iter().filter(|region| regions.contains(&region.id));
         let left_mib = moving.map(|region| copies::left_mib(poll, region, 1)).sum();
-        let step = apart(&locations, &places, zone, &Vec::from_iter(voters(first)), left_mib);
+        let emptier = emptier_zones(&locations, &Vec::from_iter(voters(first)));
+        let step = wait(&locations, &emptier, &places.spares(first), left_mib)
+            .or_else(|| server(poll, &emptier, places.rule_labels(first)));
         problems.push(Problem::new(Kind::NotIsolated, text, step).of_regions(&regions));
     };
     let level = &poll.settings.isolation_level;
@@ -44,22 +46,30 @@ pub(super) fn find(poll: &Poll, summary: &RegionSummary) -> Vec<Problem> {
     add(regions(&|region| locations.has_majority_in_zone(region)), danger.clone());
     if locations.are_mostly_in_zone(&poll.hosting.voters) {
         let voters = poll.hosting.voters.iter().copied().collect();
-        let step = apart(&locations, &places, zone, &poll.hosting.voters, 1);
+        let emptier = emptier_zones(&locations, &poll.hosting.voters);
+        let step = wait(&locations, &emptier, &places.coordinator_spares(), 1)
+            .or_else(|| server(poll, &emptier, BTreeMap::new()));
         problems
             .push(Problem::new(Kind::NotIsolated, format!("The coordinator has {danger}"), step).of_stores(&voters));
     }
     problems
 }
 
-/// The step that takes a voter into an emptier zone: the wait for copies of `left_mib`, or a new server there.
-/// `None` if no such zone is known. `key` is the label of zones.
-fn apart(locations: &Locations<'_>, places: &Places<'_>, key: &str, voters: &[u64], left_mib: u64) -> Option<Remedy> {
-    let mut zones = locations.zones_by_voters(voters);
-    let most = zones.last()?.0;
-    zones.retain(|(voters, _)| voters + 1 < most);
-    let is_emptier = |zone: &String| zones.iter().any(|(_, emptier)| emptier == zone);
-    if places.spares(voters).any(|store| locations.zone(store.store.id).is_some_and(is_emptier)) {
-        return Some(Remedy::wait_for_copied_mib(left_mib));
-    }
-    zones.into_iter().next().map(|(_, zone)| Remedy::AddServer { labels: [(key.to_owned(), zone)].into() })
+/// The zones into which one of these voters should move, the emptiest first.
+fn emptier_zones(locations: &Locations<'_>, voters: &[u64]) -> Vec<String> {
+    let zones = locations.zones_by_voters(voters);
+    let most = zones.last().map_or(0, |(voters, _)| *voters);
+    zones.into_iter().filter(|(voters, _)| voters + 1 < most).map(|(_, zone)| zone).collect()
+}
+
+/// The wait for copies of `left_mib`, if a spare store stands in one of these zones.
+fn wait(locations: &Locations<'_>, zones: &[String], spares: &[&Store], left_mib: u64) -> Option<Remedy> {
+    let has_spare = spares.iter().any(|store| locations.zone(store.store.id).is_some_and(|zone| zones.contains(zone)));
+    has_spare.then(|| Remedy::wait_for_copied_mib(left_mib))
+}
+
+/// A new server with these labels, in the first of these zones.
+fn server(poll: &Poll, zones: &[String], mut labels: BTreeMap<String, String>) -> Option<Remedy> {
+    labels.insert(poll.settings.location_labels.first()?.clone(), zones.first()?.clone());
+    Some(Remedy::add_server(labels, &poll.settings.isolation_level))
 }

@@ -209,10 +209,7 @@ fn members(poll: &Poll, summary: &RegionSummary) -> Vec<Problem> {
         let text = format!("The {members} of {} on store {store} {is} {state}.", name("region", &regions));
         let mut steps = steps::reach(poll, |other| other == store);
         if !poll.probes.silent.contains(&store) && steps.is_empty() {
-            // A full store takes no entries and no snapshot.
-            let is_full = poll.probes.answers.get(&store).is_some_and(|now| now.disk_full);
-            let full = poll.stores.iter().find(|known| is_full && known.id() == store);
-            steps = full.map_or_else(|| catching_up(&regions), |full| vec![steps::free_space(poll, full)]);
+            steps = hindrance(poll, store).unwrap_or_else(|| catching_up(&regions));
         }
         Problem::of_store(kind, store, text, steps).of_regions(&regions)
     };
@@ -222,6 +219,16 @@ fn members(poll: &Poll, summary: &RegionSummary) -> Vec<Problem> {
         .map(problem)
         .chain(of_regions(Kind::MembersPending, &lagging, catching_up(&lagging), lag))
         .collect()
+}
+
+/// The remedies for a store that runs, but takes no entries and no snapshot: it is shut by damage, or full.
+fn hindrance(poll: &Poll, store: StoreId) -> Option<Vec<Remedy>> {
+    let now = poll.probes.answers.get(&store)?;
+    let known = poll.stores.iter().find(|known| known.id() == store)?;
+    if now.damage.as_ref().is_some_and(|damage| damage.is_shut) {
+        return Some(known.repair.iter().flat_map(|repair| repair.remedies.clone()).collect());
+    }
+    now.disk_full.then(|| vec![steps::free_space(poll, known)])
 }
 
 /// A member that is far behind gets a copy of its region.

@@ -52,7 +52,7 @@ fn of_store(poll: &Poll, summary: &RegionSummary, store: &Store) -> Option<Probl
         );
     }
     let is_dispensable = knows_all_regions(poll) && summary.lost.is_empty();
-    let is_vacant = is_dispensable && has_no_replica(poll, store);
+    let is_vacant = is_dispensable && is_vacant(poll, store);
     if is_vacant {
         text += " It has no replica, so no data depend on it.";
     }
@@ -73,10 +73,13 @@ fn knows_all_regions(poll: &Poll) -> bool {
     poll.pd_error.is_none() && poll.regions.len() >= poll.region_count && poll.gaps().is_empty()
 }
 
-fn has_no_replica(poll: &Poll, store: &Store) -> bool {
+/// Whether it is known that no region has a replica on a store.
+pub(super) fn is_vacant(poll: &Poll, store: &Store) -> bool {
     let id = store.store.id;
     let has_peer = |region: &Region| region.peers.iter().any(|peer| peer.store_id == id);
-    store.replacing.is_none() && !poll.hosting.voters.contains(&id) && !poll.regions.iter().any(has_peer)
+    let has_replica =
+        store.replacing.is_some() || poll.hosting.voters.contains(&id) || poll.regions.iter().any(has_peer);
+    knows_all_regions(poll) && !has_replica
 }
 
 fn is_disconnected(store: &Store) -> bool {

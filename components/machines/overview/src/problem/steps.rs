@@ -93,20 +93,32 @@ impl<'a> Places<'a> {
         Self { poll, locations: Locations::of(poll), open: poll.stores.iter().filter(is_open).collect() }
     }
 
-    /// The stores that take replicas, and have no voter among `voters`.
-    pub(super) fn spares(&self, voters: &[u64]) -> impl Iterator<Item = &'a Store> {
-        self.open.iter().copied().filter(|store| !voters.contains(&store.store.id))
+    /// The stores that have no voter of a region, and whose labels let them take one.
+    pub(super) fn spares(&self, region: &Region) -> Vec<&'a Store> {
+        let constraints = self.constraints(region);
+        let is_named = |key: &str| constraints.iter().any(|constraint| constraint.key == key);
+        let fits = |store: &&Store| {
+            crate::isolation::voters(region).all(|voter| voter != store.store.id)
+                && constraints.iter().all(|constraint| constraint.is_met_by(store))
+                && store.store.exclusive_labels().all(is_named)
+        };
+        self.open.iter().copied().filter(fits).collect()
+    }
+
+    /// The same for the coordinator.
+    pub(super) fn coordinator_spares(&self) -> Vec<&'a Store> {
+        let fits = |Store { store, .. }: &&Store| {
+            !self.poll.hosting.voters.contains(&store.id)
+                && (store.label("exclusive") == Some("coordinator") || store.exclusive_labels().next().is_none())
+        };
+        self.open.iter().copied().filter(fits).collect()
     }
 
     /// Whether a store can take a further voter of a region.
     pub(super) fn has_store_for(&self, region: &Region, leaves: impl Fn(&Region, u64) -> bool) -> bool {
-        let voters = Vec::from_iter(crate::isolation::voters(region));
-        let staying = Vec::from_iter(voters.iter().copied().filter(|store| !leaves(region, *store)));
-        let fits = |store: &Store| {
-            self.constraints(region).iter().all(|constraint| constraint.is_met_by(store))
-                && staying.iter().all(|voter| self.locations.keeps_level(store.store.id, *voter))
-        };
-        self.spares(&voters).any(fits)
+        let staying = Vec::from_iter(crate::isolation::voters(region).filter(|store| !leaves(region, *store)));
+        let is_apart = |store: &Store| staying.iter().all(|voter| self.locations.keeps_level(store.store.id, *voter));
+        self.spares(region).into_iter().any(is_apart)
     }
 
     /// A new server with the labels of the region's rule, in the zone where the region has the fewest voters.
@@ -116,15 +128,26 @@ impl<'a> Places<'a> {
         }
         let staying = Vec::from_iter(crate::isolation::voters(region).filter(|store| !leaves(region, *store)));
         let constraints = self.constraints(region);
-        let wanted = constraints.iter().filter(|constraint| constraint.op == Op::In);
-        let mut labels: BTreeMap<String, String> =
-            wanted.filter_map(|wanted| Some((wanted.key.clone(), wanted.values.first()?.clone()))).collect();
+        let mut labels = self.rule_labels(region);
         if let Some(key) = self.poll.settings.location_labels.first() {
             let of_zone = || constraints.iter().filter(|constraint| constraint.key == *key);
             let is_allowed = |zone: &str| of_zone().all(|constraint| constraint.allows(Some(zone)));
             labels.extend(self.locations.zone_for(&staying, is_allowed).map(|zone| (key.clone(), zone)));
         }
-        Some(Remedy::AddServer { labels })
+        Some(Remedy::add_server(labels, &self.poll.settings.isolation_level))
+    }
+
+    /// The labels that a region's rule demands of a server. Where any value will do, another store gives the example.
+    pub(super) fn rule_labels(&self, region: &Region) -> BTreeMap<String, String> {
+        let value = |wanted: &Constraint| match wanted.op {
+            Op::In => wanted.values.first().cloned(),
+            // A new server must not copy the location of another.
+            Op::Exists if !self.poll.settings.location_labels.contains(&wanted.key) => {
+                self.poll.stores.iter().find_map(|store| store.store.label(&wanted.key)).map(str::to_owned)
+            }
+            _ => None,
+        };
+        self.constraints(region).iter().filter_map(|wanted| Some((wanted.key.clone(), value(wanted)?))).collect()
     }
 
     fn constraints(&self, region: &Region) -> &'a [Constraint] {

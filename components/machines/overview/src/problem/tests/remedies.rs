@@ -64,7 +64,10 @@ fn each_remedy_has_its_json_and_its_words() {
             json!({ "do": "replace-disk", "store": 3, "if": "lost-for-good" }),
         ),
         (Remedy::RepairLink { stores: vec![StoreId(1), StoreId(2)] }, json!({ "do": "repair-link", "stores": [1, 2] })),
-        (Remedy::AddServer { labels }, json!({ "do": "add-server", "labels": { "zone": "a" } })),
+        (
+            Remedy::add_server(labels, "host"),
+            json!({ "do": "add-server", "labels": { "zone": "a" }, "new_label": "host" }),
+        ),
         (
             Remedy::DeleteKeys { prefix: String::new() },
             json!({ "do": "delete-keys", "prefix": "", "if": "not-wanted", "irreversible": true }),
@@ -84,7 +87,7 @@ fn each_remedy_has_its_json_and_its_words() {
         "If store 3 is lost for good, run `raftyard ctl store remove 3 --lost` (this cannot be undone).",
         "Bring back /data/log, or free 2.00 KiB on the disk of store 3.",
         "If its data are lost for good, start the server of store 3 with an empty data directory, and keep the old one aside.",
-        "Repair the network between stores 1 and 2, or add a store with `--labels zone=a`.",
+        "Repair the network between stores 1 and 2, or add a store with `--labels zone=a` and a new value of the label \"host\".",
         "If some keys are no longer needed, delete them (this cannot be undone).",
         "Wait for copies (12 are left).",
         "See docs/failures.md#recover.",
@@ -161,6 +164,33 @@ fn a_dead_store_whose_replicas_are_replaced_is_no_critical_problem() {
     let [problem] = &find(&poll)[..] else { panic!("{:?}", texts(&poll)) };
     assert!(problem.kind == Kind::StoreVacant && !problem.is_critical && lasting(&poll).outage.is_none());
     assert_eq!(json!(problem.remedies.last()), if_lost("store remove 3 --lost"));
+
+    let repair = json!({ "state": "waiting", "finding": "its server does not report", "cause": "7.sst" });
+    poll.stores[2].repair = serde_json::from_value(repair).unwrap();
+    assert_eq!(kinds(&poll), [Kind::StoreVacant], "its damage no longer matters");
+}
+
+#[test]
+fn nobody_waits_for_a_store_whose_labels_keep_it_for_others() {
+    let any_server = json!([{ "do": "add-server", "labels": {} }]);
+    let mut poll = without_third();
+    give_up_third(&mut poll);
+    join(&mut poll, 4, "store-4:1");
+    let label = |poll: &mut Poll, key: &str, value: &str| {
+        poll.stores[2].store.labels = vec![Label { key: key.into(), value: value.into() }];
+    };
+    label(&mut poll, "exclusive", "coordinator");
+    assert_eq!(remedies(&poll, Kind::ReplicasMissing), any_server);
+    assert_eq!(acts(&poll, Kind::CoordinatorVotersMissing), "wait");
+    label(&mut poll, "$disk", "ssd");
+    assert_eq!(remedies(&poll, Kind::ReplicasMissing), any_server);
+    assert_eq!(remedies(&poll, Kind::CoordinatorVotersMissing), any_server);
+
+    let rule = json!({ "replicas": 3, "label_constraints": [{ "key": "$disk", "op": "exists" }] });
+    poll.balance.rules = vec![serde_json::from_value(rule).unwrap()];
+    assert_eq!(acts(&poll, Kind::ReplicasMissing), "wait", "the rule names the label");
+    poll.stores[2].status.is_low_on_space = true;
+    assert_eq!(remedies(&poll, Kind::ReplicasMissing), json!([{ "do": "add-server", "labels": { "$disk": "ssd" } }]));
 }
 
 #[test]
@@ -208,7 +238,8 @@ fn a_new_server_gets_the_zone_that_its_regions_have_lost() {
     assert_eq!(remedies(&poll, Kind::CoordinatorVotersMissing), in_zone_c);
     // Release 0.5.0 forgets the labels of a removed store.
     let forgetful = Poll { removed: Vec::new(), ..poll.clone() };
-    assert_eq!(remedies(&forgetful, Kind::ReplicasMissing), json!([{ "do": "add-server", "labels": {} }]));
+    let in_new_zone = json!([{ "do": "add-server", "labels": {}, "new_label": "zone" }]);
+    assert_eq!(remedies(&forgetful, Kind::ReplicasMissing), in_new_zone);
     join(&mut poll, 4, "store-4:1");
     assert_eq!(remedies(&poll, Kind::ReplicasMissing), in_zone_c, "store 4 is in zone a");
 
@@ -220,6 +251,17 @@ fn a_new_server_gets_the_zone_that_its_regions_have_lost() {
     join(&mut poll, 5, "store-5:1");
     poll.stores[3].store.labels = poll.removed[0].store.labels.clone();
     assert_eq!(acts(&poll, Kind::NotIsolated), "wait");
+}
+
+#[test]
+fn a_new_server_is_asked_for_the_label_of_the_isolation_level() {
+    let mut poll = located(without_third(), "host", ["a/1", "b/2", "a/3"]);
+    give_up_third(&mut poll);
+    join(&mut poll, 4, "store-4:1");
+    poll.stores[2].store.labels.clear();
+    let on_new_host = json!([{ "do": "add-server", "labels": {}, "new_label": "host" }]);
+    assert_eq!(remedies(&poll, Kind::ReplicasMissing), on_new_host);
+    assert_eq!(remedies(&poll, Kind::CoordinatorVotersMissing), on_new_host, "store 4 may be on any host");
 }
 
 #[test]
@@ -261,6 +303,12 @@ fn a_wait_is_not_offered_where_nothing_advances() {
     assert_eq!(acts(&poll, Kind::MembersPending), "wait inspect");
     poll.probes.answers.get_mut(&StoreId(3)).unwrap().disk_full = true;
     assert_eq!(acts(&poll, Kind::MembersPending), "free-space");
+    let mut shut = poll.clone();
+    let damage = json!({ "cause": "MANIFEST", "is_lasting": true, "is_shut": true });
+    shut.probes.answers.get_mut(&StoreId(3)).unwrap().damage = serde_json::from_value(damage).unwrap();
+    let repair = json!({ "state": "needs-operator", "remedies": [Remedy::run("store rebuild 3")] });
+    shut.stores[2].repair = serde_json::from_value(repair).unwrap();
+    assert_eq!(acts(&shut, Kind::MembersPending), "run");
     for (state, expected) in [("starting", "wait inspect"), ("failed", "inspect"), ("removed", "replace-disk")] {
         poll.probes.answers.get_mut(&StoreId(3)).unwrap().state = state.to_owned();
         assert_eq!(acts(&poll, Kind::StoreNotServing), expected);
