@@ -61,11 +61,14 @@ impl Placement {
         absent.filter(|other| !damaged.contains(&other.id)).map(|other| Remedy::start(other.id)).collect()
     }
 
-    /// A new server that can take the replicas of `store`. It needs that store's widest location, such as its zone, and
-    /// the labels by which rules choose that store. Its narrower location, such as its host, is its own.
+    /// A new server that can take the replicas of `store`. It needs that store's wider locations, such as its zone, and
+    /// the labels by which rules choose that store. Its narrowest location, such as its host, is its own.
     pub fn addition_like(&self, store: StoreId) -> Remedy {
         let mut labels = self.cluster().store(store).map(|known| known.labels.clone()).unwrap_or_default();
-        labels.retain(|key, _| !self.config().location_labels.iter().skip(1).any(|narrower| narrower == key));
-        Remedy::add_server(labels, &self.config().isolation_level)
+        let narrowest = self.config().location_labels.iter().skip(1).next_back();
+        match narrowest.and_then(|key| labels.remove_entry(key)) {
+            Some((key, _)) => Remedy::AddServer { labels, new_label: Some(key) },
+            None => Remedy::add_server(labels, &self.config().isolation_level),
+        }
     }
 }

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use placement::{LabelConstraint, LabelOp, PlacementConfig, RegionReport, Rule, Rules, Scheduler};
-use types::KeyRange;
+use types::{KeyRange, Remedy};
 
-use crate::common::{Bench, region};
+use crate::common::{Bench, labels, region};
 
 const DATA: u64 = 1;
 const SYSTEM: u64 = 9;
@@ -66,6 +66,24 @@ fn the_system_region_keeps_its_zones_and_its_own_stores() {
     bench.add_store(4, &[("zone", "d"), ("exclusive", "coordinator")]);
     assert!(!has_spares(&bench, 4));
     assert!(!has_spares(&zones(&["b", "b", "c", "d"], &[4, 2, 3]), 4));
+}
+
+#[test]
+fn the_server_that_is_asked_for_is_a_spare() {
+    let location_labels = ["zone", "rack", "host"].map(str::to_owned).into();
+    let mut bench = Bench::new(PlacementConfig { location_labels, ..PlacementConfig::default() }, 0);
+    bench.placement.set_hosted(false);
+    for (store, rack, host) in [(1, "r1", "h1"), (2, "r2", "h2"), (3, "r2", "h3")] {
+        bench.add_store(store, &[("zone", "a"), ("rack", rack), ("host", host)]);
+    }
+    bench.hear_stores();
+    bench.set(with_range(region(DATA, &[1, 2, 3]), KeyRange::all()));
+    bench.set(with_range(region(SYSTEM, &[1, 2, 3]), KeyRange::system()));
+    let (labels, new_label) = (labels(&[("zone", "a"), ("rack", "r2")]), Some("host".to_owned()));
+    assert_eq!(bench.placement.addition_like(3.into()), Remedy::AddServer { labels, new_label });
+    bench.add_store(4, &[("zone", "a"), ("rack", "r2"), ("host", "h4")]);
+    bench.hear_stores();
+    assert!(has_spares(&bench, 3));
 }
 
 #[test]

@@ -37,7 +37,7 @@ pub(super) fn find(poll: &Poll) -> Vec<Problem> {
              `raftyard ctl rule show` names, which are up and have free space. Add such a store, or change the rule.",
             count(balance.unfit_regions, "region")
         );
-        problems.push(Problem::new(Kind::RuleUnmet, text, []));
+        problems.push(Problem::new(Kind::RuleUnmet, text, steps::for_unmet_rule(poll)));
     }
     if let Some(misplaced) = balance.misplaced_coordinator.filter(|misplaced| !misplaced.will_move) {
         let text = format!(

@@ -23,8 +23,11 @@ const REPORT_TIME: Duration = Duration::from_secs(60);
 const VERDICT_TIME: Duration = Duration::from_secs(900);
 
 pub(super) fn find(poll: &Poll) -> Vec<Problem> {
-    let stores = poll.stores.iter().flat_map(|store| [damaged(poll, store), unscrubbed(poll, store.id())]);
-    stores.chain([without_whole_replica(poll), diverged(poll)]).flatten().collect()
+    let lost_keys = without_whole_replica(poll);
+    let has_lost_keys = lost_keys.is_some();
+    let stores =
+        poll.stores.iter().flat_map(|store| [damaged(poll, store, has_lost_keys), unscrubbed(poll, store.id())]);
+    stores.chain([lost_keys, diverged(poll)]).flatten().collect()
 }
 
 pub(super) fn notices(poll: &Poll) -> impl Iterator<Item = String> {
@@ -41,8 +44,9 @@ fn unreadable(poll: &Poll, store: StoreId) -> Option<&BTreeSet<u64>> {
     Some(&poll.probes.answers.get(&store)?.damage.as_ref()?.regions)
 }
 
-/// The store knows of the damage first. The coordinator knows of it also while the store is down.
-fn damaged(poll: &Poll, store: &Store) -> Option<Problem> {
+/// The store knows of the damage first. The coordinator knows of it also while the store is down. `has_lost_keys`
+/// says that some region of the cluster has no whole replica.
+fn damaged(poll: &Poll, store: &Store, has_lost_keys: bool) -> Option<Problem> {
     let id = store.id();
     let own = poll.probes.answers.get(&id).and_then(|now| now.damage.as_ref());
     let repair = store.repair.as_ref().filter(|repair| repair.state != REBUILT);
@@ -54,7 +58,14 @@ fn damaged(poll: &Poll, store: &Store) -> Option<Problem> {
     let regions = unreadable(poll, id).cloned().unwrap_or_default();
     let of = if regions.is_empty() { String::new() } else { format!(" in {}", name("region", &regions)) };
     let wait = |what, time| vec![Remedy::wait(what, 1, time), Remedy::inspect(Kind::StoreDamaged.page())];
+    let is_wait = |remedy: &Remedy| matches!(remedy, Remedy::Wait { .. });
     let (is, next, steps) = match repair {
+        // No replica can send such a region. So a drain never ends, and neither do the repairs that wait for it.
+        Some(repair) if has_lost_keys && repair.state != SUSPECTED && repair.remedies.iter().all(is_wait) => (
+            "is damaged",
+            "its repair may never end, because some keys of the cluster have no whole replica",
+            vec![Remedy::inspect(Kind::NoWholeReplica.page())],
+        ),
         Some(repair) => {
             let is = if repair.state == SUSPECTED { "may be damaged" } else { "is damaged" };
             (is, repair.finding.as_deref().unwrap_or(&repair.detail), repair.remedies.clone())

@@ -75,6 +75,21 @@ pub(super) fn new_server<'a>(
     places.server_for(homeless.next()?, &leaves)
 }
 
+/// The steps for replicas on stores that their rule does not want: the return of a silent store that it wants, or a new
+/// server with its labels.
+pub(super) fn for_unmet_rule(poll: &Poll) -> Vec<Remedy> {
+    let breaks_rule = |region: &Region, id: u64| {
+        let store = poll.stores.iter().find(|store| store.store.id == id);
+        let mut constraints = poll.rule_of(region).into_iter().flat_map(|rule| &rule.label_constraints);
+        store.is_some_and(|store| constraints.any(|constraint| !constraint.is_met_by(store)))
+    };
+    let is_unfit = |region: &&Region| crate::isolation::voters(region).any(|store| breaks_rule(region, store));
+    let unfit = || poll.regions.iter().filter(is_unfit);
+    let mut remedies = reach(poll, |store| unfit().any(|region| !breaks_rule(region, store.0)));
+    remedies.extend(new_server(poll, unfit(), breaks_rule));
+    remedies
+}
+
 /// Where new replicas can go. This follows the lasting reasons of placement, which a coordinator tells only for drains.
 pub(super) struct Places<'a> {
     poll: &'a Poll,

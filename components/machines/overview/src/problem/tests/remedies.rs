@@ -265,6 +265,19 @@ fn a_new_server_is_asked_for_the_label_of_the_isolation_level() {
 }
 
 #[test]
+fn an_unmet_rule_asks_for_a_server_with_its_labels() {
+    let ssd = json!({ "replicas": 3, "label_constraints": [{ "key": "disk", "op": "in", "values": ["ssd"] }] });
+    let mut poll = balanced(json!({ "unfit_regions": 2, "rules": [ssd] }));
+    for store in &mut poll.stores[..2] {
+        store.store.labels = vec![Label { key: "disk".into(), value: "ssd".into() }];
+    }
+    assert_eq!(remedies(&poll, Kind::RuleUnmet), json!([{ "do": "add-server", "labels": { "disk": "ssd" } }]));
+    join(&mut poll, 4, "store-4:1");
+    silence(&mut poll, &[4]);
+    assert_eq!(acts(&poll, Kind::RuleUnmet), "start repair-link add-server");
+}
+
+#[test]
 fn a_full_disk_asks_for_a_server_only_if_that_helps() {
     let mut poll = hosted();
     poll.stores[2].status.available_bytes = Some(0);
@@ -293,6 +306,18 @@ fn a_damaged_store_says_that_it_does_not_compact() {
         let damage = json!({ "cause": "7.sst", "is_lasting": is_lasting, "is_shut": is_shut });
         poll.probes.answers.get_mut(&StoreId(3)).unwrap().damage = serde_json::from_value(damage).unwrap();
         assert_eq!(text(&poll, Kind::StoreDamaged).contains("does not compact"), !compacts, "{is_lasting} {is_shut}");
+    }
+}
+
+#[test]
+fn nobody_waits_for_the_copy_of_a_region_without_a_whole_replica() {
+    let mut poll = proven();
+    let repair = json!({ "state": "draining", "finding": "it is drained", "remedies": [Remedy::wait_for_copies(2)] });
+    poll.stores[0].repair = serde_json::from_value(repair).unwrap();
+    for (store, expected) in [(1, "wait"), (2, "wait"), (3, "inspect")] {
+        let damage = json!({ "cause": "7.sst", "is_lasting": true, "regions": [9] });
+        poll.probes.answers.get_mut(&StoreId(store)).unwrap().damage = serde_json::from_value(damage).unwrap();
+        assert_eq!(acts(&poll, Kind::StoreDamaged), expected, "{store} damaged replicas");
     }
 }
 
