@@ -18,6 +18,8 @@ pub struct Striker {
     lost_disks: BTreeSet<usize>,
     /// For each of the application's regions, the places of the machines whose copy has lasting damage.
     damaged: BTreeMap<usize, BTreeSet<usize>>,
+    /// For each of these regions, the places of the machines that had a copy when the probe saw the region last.
+    holders: BTreeMap<usize, BTreeSet<usize>>,
     tables_hit: usize,
     /// Whether the faults have left some keys without any whole copy.
     pub has_destroyed_last_copy: bool,
@@ -50,6 +52,7 @@ impl Striker {
             pending,
             lost_disks: BTreeSet::new(),
             damaged: BTreeMap::new(),
+            holders: BTreeMap::new(),
             tables_hit: 0,
             has_destroyed_last_copy: false,
             rng,
@@ -74,11 +77,14 @@ impl Striker {
                 }
             }
         }
-        self.has_destroyed_last_copy |= (0..PREFIXES.len()).any(|region| {
+        // The probe sees no region while all servers are down.
+        let seen = |region: usize| Some((region, sight.machines_with(PREFIXES[region])?.clone()));
+        self.holders.extend((0..PREFIXES.len()).filter_map(seen));
+        self.has_destroyed_last_copy |= self.holders.iter().any(|(region, places)| {
             let is_ruined = |place: &usize| {
-                self.lost_disks.contains(place) || self.damaged.get(&region).is_some_and(|all| all.contains(place))
+                self.lost_disks.contains(place) || self.damaged.get(region).is_some_and(|all| all.contains(place))
             };
-            sight.machines_with(PREFIXES[region]).is_some_and(|places| places.iter().all(is_ruined))
+            places.iter().all(is_ruined)
         });
     }
 

@@ -77,6 +77,11 @@ fn a_missing_log_and_a_cut_link_are_named() {
     must_pass("seed=3 servers=--- young missing-log@follower cut-link@coordinator");
 }
 
+#[test]
+fn a_dead_machine_and_an_emptied_disk_lead_to_a_recovery() {
+    must_pass("seed=5 servers=--- late dead@follower emptied-disk@coordinator");
+}
+
 /// Plays the plan in `DRILL_PLAN`, or else a series of fresh seeds.
 #[test]
 #[ignore = "make drills runs it"]

@@ -246,6 +246,9 @@ pub struct StoreNow {
     pub store_id: Option<u64>,
     pub state: String,
     pub start_timestamp: u64,
+    /// Whether the server has found its data directory empty, and has not joined as a new store yet.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_empty: bool,
     pub replaying: u64,
     pub regions: Option<u64>,
     pub leaders: Option<u64>,

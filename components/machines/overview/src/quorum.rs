@@ -65,6 +65,14 @@ impl Probes {
     /// Finds the silent stores among those that did not answer. When the coordinator answers, its state of them counts,
     /// too.
     pub fn judge(&mut self, stores: &[Store], has_pd: bool) {
+        // A server that has lost its data joins as a new store. Without a coordinator it cannot, and it would keep
+        // answering at the address of its old store.
+        if !has_pd {
+            let cause = "a server with an empty data directory answers at its address";
+            let emptied = self.answers.iter().filter(|(_, now)| now.is_empty);
+            self.unanswered.extend(emptied.map(|(store, _)| (*store, cause.to_owned())));
+            self.answers.retain(|_, now| !now.is_empty);
+        }
         // Only the coordinator's clock is in this: clocks differ.
         let newest = stores.iter().map(|store| store.store.last_heartbeat).max().unwrap_or(0);
         let is_heard = |store: &Store| has_pd && is_heard(store, newest) && !self.is_missed(store.id());
@@ -193,5 +201,17 @@ mod tests {
         assert!(probes.silent.is_empty());
         probes.judge(&stores, false);
         assert_eq!(probes.silent, [1, 2, 3, 4].map(StoreId).into(), "the coordinator's last state is old");
+    }
+
+    #[test]
+    fn an_emptied_server_that_cannot_join_does_not_answer_for_its_old_store() {
+        let mut store = Store::default();
+        store.store.id = 2;
+        let answers = [(StoreId(2), StoreNow { is_empty: true, ..StoreNow::default() })].into();
+        let (mut probes, stores) = (Probes { answers, ..Probes::default() }, [store]);
+        probes.judge(&stores, true);
+        assert!(probes.silent.is_empty(), "the server is about to join");
+        probes.judge(&stores, false);
+        assert!(probes.silent.contains(&StoreId(2)) && probes.answers.is_empty());
     }
 }

@@ -253,6 +253,9 @@ async fn start(
     starting.wait_for("the store opens its data");
     let api = config.api().kind();
     let engines = claim_engines(NodeRole::Store, api.unwrap_or(ClusterKind::Open), config, logger)?;
+    if store::bootstrapped(&engines)?.is_none() {
+        starting.show_empty();
+    }
     let description = describe(config, &ports.address, &ports.status_address, started);
     let cluster = AdminClient::new([own, endpoints].concat(), STATUS_TIMEOUT).secured(security.clone());
     let watch = Arc::new(Watch::new(&cluster, {

@@ -1,6 +1,7 @@
 //! The status of a process that is still starting.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use observe::Registry;
 use overview::answers::Damage;
@@ -17,13 +18,14 @@ pub struct Starting {
     started: u64,
     waits_for: Mutex<String>,
     damage: Mutex<Option<Damage>>,
+    is_empty: AtomicBool,
 }
 
 impl Starting {
     /// A process that runs with `config` since `started` (Unix seconds).
     pub fn new(registry: Registry, config: Value, started: u64) -> Arc<Self> {
         let waits_for = Mutex::new("the process begins".to_owned());
-        Arc::new(Self { registry, config, started, waits_for, damage: Mutex::default() })
+        Arc::new(Self { registry, config, started, waits_for, damage: Mutex::default(), is_empty: false.into() })
     }
 
     /// Says which damage keeps the engines shut, or that none does any more. Without a quorum no coordinator tells it.
@@ -35,6 +37,11 @@ impl Starting {
             is_shut: true,
             ..Damage::default()
         });
+    }
+
+    /// Says that the data directory holds no store. So this server is not the store that had its address before.
+    pub(crate) fn show_empty(&self) {
+        self.is_empty.store(true, Ordering::Relaxed);
     }
 
     /// Says what the start waits for from here on.
@@ -57,6 +64,9 @@ impl StatusSource for Starting {
         });
         if let Some(damage) = &*self.damage.lock() {
             status["damage"] = json!(damage);
+        }
+        if self.is_empty.load(Ordering::Relaxed) {
+            status["is_empty"] = true.into();
         }
         status
     }
