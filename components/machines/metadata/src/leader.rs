@@ -164,6 +164,7 @@ impl Leader {
         for store in leader.meta.live_stores() {
             leader.placement.set_store(at.now, store.description.id, &store.description.labels, store.is_leaving());
         }
+        leader.placement.set_in_repair(leader.meta.stores_in_repair());
         leader.meta.scheduling.put_into_force(&Scheduling::default(), &mut leader.placement, &mut leader.notices);
         let nothing = Plan { writes: Vec::new(), meta: leader.meta.clone(), held: Vec::new() };
         let mut plan = leader.plan_write(config, at).unwrap_or(nothing);
@@ -594,7 +595,7 @@ impl Leader {
         }
     }
 
-    /// Tells placement of the stores, settings, pauses, evictions and rules that changed.
+    /// Tells placement of the stores, repairs, settings, pauses, evictions and rules that changed.
     fn tell_placement(&mut self, config: &CoordinatorConfig, now: Instant, meta: &Meta) {
         if meta.settings != self.meta.settings {
             let changed = meta.placement(config).expect("settings are checked before they are written");
@@ -612,6 +613,7 @@ impl Leader {
                 self.slowness_told.remove(store);
             }
         }
+        self.placement.set_in_repair(meta.stores_in_repair());
         meta.scheduling.put_into_force(&self.meta.scheduling, &mut self.placement, &mut self.notices);
     }
 

@@ -280,6 +280,14 @@ impl Placement {
         }
     }
 
+    /// Changes the damaged stores whose drain or rebuild is recorded. Their replicas give up no zone or label (H5).
+    pub fn set_in_repair(&mut self, stores: BTreeSet<StoreId>) {
+        for store in stores.symmetric_difference(&self.policy.in_repair) {
+            self.waiting.extend(self.cluster.regions_on(*store));
+        }
+        self.policy.in_repair = stores;
+    }
+
     /// Changes the schedulers that are paused. Their operators under way go on.
     pub fn set_paused(&mut self, paused: BTreeSet<Scheduler>) {
         self.policy.paused = paused;

@@ -6,7 +6,7 @@
 use types::{Instant, StoreId};
 
 use crate::machine::Placement;
-use crate::plan::candidates::Context;
+use crate::plan::candidates::{Context, Unfit};
 use crate::plan::score::isolation;
 use crate::table::{RegionReport, StoreState};
 
@@ -36,27 +36,57 @@ fn has_spare(context: Context<'_>, region: &RegionReport, store: StoreId, target
         return true;
     }
     let mut free: Vec<&StoreState> = targets.iter().copied().filter(|to| could_join(to)).collect();
-    let mut others = context.other_stores(region, store);
+    let mut members: Vec<&StoreState> = region.stores().filter_map(|id| context.cluster.store(id)).collect();
     // The replicas on stores that leave already take their targets first.
-    while let Some(at) = others.iter().position(|other| other.is_leaving) {
-        others.swap_remove(at);
-        let apart = |to: &&StoreState| isolation(&context.config.location_labels, to, others.iter().copied());
-        let Some(taken) = free.iter().copied().max_by_key(apart) else { return false };
+    for leaver in context.other_stores(region, store).into_iter().filter(|other| other.is_leaving) {
+        members.retain(|member| member.id != leaver.id);
+        let others = || members.iter().copied().filter(|member| member.id != store);
+        let apart = |to: &&StoreState| isolation(&context.config.location_labels, to, others());
+        let allowed = free.iter().copied().filter(|to| context.check_successor(region, &members, leaver, to).is_ok());
+        let taken = match allowed.max_by_key(apart) {
+            Some(taken) => taken,
+            None if context.keeps_place(region, leaver) => leaver,
+            None => return false,
+        };
         free.retain(|to| to.id != taken.id);
-        others.push(taken);
+        members.push(taken);
     }
-    free.iter().any(|to| is_no_worse(context, region, &others, from, to))
+    members.retain(|member| member.id != store);
+    free.iter().any(|to| context.check_spare(region, &members, from, to).is_ok())
 }
 
-fn is_no_worse(
-    context: Context<'_>,
-    region: &RegionReport,
-    others: &[&StoreState],
-    from: &StoreState,
-    to: &StoreState,
-) -> bool {
-    if region.is_system() {
-        return context.suitability(region, to, others) >= context.suitability(region, from, others);
+impl Context<'_> {
+    /// Whether `to` may take the replica that leaves `from`. The replicas on `others` stay.
+    ///
+    /// A drain for damage begins only if each replica has a spare. But a spare may fail during the drain, and the
+    /// replica then waits for another one.
+    pub(crate) fn check_successor(
+        self,
+        region: &RegionReport,
+        others: &[&StoreState],
+        from: &StoreState,
+        to: &StoreState,
+    ) -> Result<(), Unfit> {
+        if self.keeps_place(region, from) { self.check_spare(region, others, from, to) } else { Ok(()) }
     }
-    context.check_no_worse(context.rule(region), others, from, to).is_ok()
+
+    /// Whether a replica moves only to a spare: its store is being repaired, and the replica still votes.
+    fn keeps_place(self, region: &RegionReport, from: &StoreState) -> bool {
+        let is_down = region.peer_on(from.id).is_some_and(|peer| region.down_seconds(peer.id).is_some());
+        self.policy.in_repair.contains(&from.id) && from.is_connected(self.now) && !is_down
+    }
+
+    fn check_spare(
+        self,
+        region: &RegionReport,
+        others: &[&StoreState],
+        from: &StoreState,
+        to: &StoreState,
+    ) -> Result<(), Unfit> {
+        if !region.is_system() {
+            return self.check_no_worse(self.rule(region), others, from, to);
+        }
+        let is_no_worse = self.suitability(region, to, others) >= self.suitability(region, from, others);
+        if is_no_worse { Ok(()) } else { Err(Unfit::Isolation) }
+    }
 }

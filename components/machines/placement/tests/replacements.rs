@@ -1,9 +1,9 @@
 //! The data of a store that is replaced move once (B15).
 
 use placement::{DownPeer, Obstacle, PlacementConfig, Scheduler, Unfit};
-use types::StoreId;
+use types::{Remedy, StoreId};
 
-use crate::common::{Bench, region};
+use crate::common::{Bench, labels, region};
 
 const OLD: u64 = 6;
 const NEW: u64 = 7;
@@ -93,6 +93,27 @@ fn a_damaged_store_keeps_its_zone_while_its_spare_is_at_a_limit() {
         assert_eq!(replicas(&bench, 3) + replicas(&bench, 4), 48);
     }
     assert_eq!(replicas(&bench, 3), 0);
+}
+
+#[test]
+fn a_damaged_store_keeps_its_zone_after_the_loss_of_its_spare_until_it_dies() {
+    let mut bench = Bench::new(PlacementConfig { location_labels: vec!["zone".to_owned()], ..Default::default() }, 0);
+    (1..).zip(["b", "c", "a", "a", "c"]).for_each(|(store, zone)| bench.add_store(store, &[("zone", zone)]));
+    bench.hear_stores();
+    bench.set(region(1, &[1, 2, 3]));
+    bench.placement.set_paused(Scheduler::ALL.into());
+    [3, 4].into_iter().for_each(|store| bench.placement.set_damaged(bench.now, StoreId(store), true));
+    bench.placement.set_in_repair([StoreId(3)].into());
+    bench.leave(3, &[("zone", "a")]);
+    (0..5).for_each(|_| work(&mut bench));
+    assert_eq!(replicas(&bench, 3), 1);
+    let server_in_a = Remedy::add_server(labels(&[("zone", "a")]), "");
+    assert_eq!(bench.placement.drain_remedies(bench.now, StoreId(3)), [server_in_a]);
+    bench.stores.remove(&StoreId(3));
+    (0..3).for_each(|_| work(&mut bench));
+    bench.hear(1);
+    work(&mut bench);
+    assert_eq!(replicas(&bench, 5), 1, "a third copy matters more than its zone");
 }
 
 #[test]

@@ -50,6 +50,15 @@ fn two_stores_do_not_count_on_the_same_spare() {
 }
 
 #[test]
+fn a_damaged_store_that_leaves_takes_no_spare_of_another_zone() {
+    let mut bench = zones(&["a", "b", "c", "a"], &[1, 2, 3]);
+    bench.leave(3, &[("zone", "c")]);
+    assert!(!has_spares(&bench, 1), "a person's drain takes any store");
+    bench.placement.set_in_repair([3.into()].into());
+    assert!(has_spares(&bench, 1));
+}
+
+#[test]
 fn a_spare_keeps_the_label_that_a_rule_wants_for_the_leader() {
     let mut bench = zones(&["a", "b", "c", "d"], &[1, 2, 3]);
     let in_a = LabelConstraint { key: "zone".to_owned(), op: LabelOp::In, values: vec!["a".to_owned()] };

@@ -4,7 +4,7 @@
 //! holds the records of a coordinator that runs inside the stores. A *rebuild* replaces a damaged store by a new one on
 //! the same server, and needs the cluster's only *permit*.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -134,6 +134,12 @@ impl Meta {
     /// Returns the rebuild that has the cluster's permit (H5).
     pub(crate) fn permit(&self) -> Option<&RebuildRecord> {
         self.rebuilds.values().find(|rebuild| rebuild.stage == RebuildStage::Permitted)
+    }
+
+    /// Returns the damaged stores whose drain or rebuild has not ended.
+    pub(crate) fn stores_in_repair(&self) -> BTreeSet<StoreId> {
+        let open = self.rebuilds.values().filter(|rebuild| rebuild.stage != RebuildStage::Ended);
+        open.map(|rebuild| rebuild.store).collect()
     }
 
     /// Returns whether a store has the permit for its rebuild.

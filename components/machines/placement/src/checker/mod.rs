@@ -33,7 +33,7 @@ use crate::operator::step::PlannedStep;
 use crate::operator::{Origin, Priority};
 use crate::plan::Goal;
 use crate::plan::candidates::{Context, Unfit};
-use crate::table::RegionReport;
+use crate::table::{RegionReport, StoreState};
 
 /// What a checker thinks of a region.
 #[derive(Debug)]
@@ -101,7 +101,9 @@ impl Context<'_> {
     fn new_peer(self, region: &RegionReport, kept: &[StoreId], ids: PeerIds<'_>) -> Result<Peer, Verdict> {
         let unfit = |unfit: Unfit| Verdict::Waits(Obstacle::NoStore(unfit));
         let others: Vec<_> = kept.iter().filter_map(|store| self.cluster.store(*store)).collect();
-        let store = self.lasting_store(region, &others, |_| Ok(())).map_err(unfit)?.id;
+        let from = region.stores().find(|store| !kept.contains(store)).and_then(|store| self.cluster.store(store));
+        let check = |to: &StoreState| from.map_or(Ok(()), |from| self.check_successor(region, &others, from, to));
+        let store = self.lasting_store(region, &others, check).map_err(unfit)?.id;
         self.bring_peer(region, store, ids)
     }
 

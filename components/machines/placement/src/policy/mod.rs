@@ -44,6 +44,8 @@ pub(crate) struct Policy {
     pub(crate) rules: Rules,
     pub(crate) evicted: BTreeSet<StoreId>,
     pub(crate) damaged: BTreeSet<StoreId>,
+    /// The damaged stores whose drain or rebuild the coordinator has recorded (H5).
+    pub(crate) in_repair: BTreeSet<StoreId>,
     pub(crate) paused: BTreeSet<Scheduler>,
     pub(crate) slow: SlowStores,
     pub(crate) absences: Absences,
