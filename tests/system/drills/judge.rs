@@ -99,6 +99,8 @@ pub struct Judge {
     exits: BTreeMap<usize, u32>,
     /// For each machine: since when its port serves.
     serving_since: BTreeMap<usize, Duration>,
+    /// For each region with learners: since when it has them.
+    copying_since: BTreeMap<u64, Duration>,
     last_sight: Sight,
 }
 
@@ -158,16 +160,23 @@ impl Judge {
         Ok(self.whole.lasts(problems.is_empty() && sight.flaws.is_empty(), now))
     }
 
+    /// A zone counts if one of its servers has served for a minute, and already served when the copy began. A region
+    /// that lacks a replica is right to take any zone while the server of its own zone is down.
     fn check_zones(&mut self, sight: &Sight, site: &Site) -> Result<(), Failure> {
         let now = site.clock.now();
-        let working = self.serving_since.iter().filter(|(_, since)| now - **since >= MINUTE);
-        let working = working.map(|(place, _)| &site.machines[*place]).filter(|machine| !machine.disk.is_nearly_full());
-        let zones = BTreeSet::from_iter(working.filter_map(|machine| machine.zone));
         for (id, region) in &sight.regions {
             let Some(before) = self.last_sight.regions.get(id) else { continue };
+            let began = self.copying_since.remove(id).unwrap_or(now);
+            let working = self.serving_since.iter().filter(|(_, since)| now - **since >= MINUTE && **since < began);
+            let working = working.map(|(place, _)| &site.machines[*place]);
+            let working = working.filter(|machine| !machine.disk.is_nearly_full());
+            let zones = BTreeSet::from_iter(working.filter_map(|machine| machine.zone));
             if let Some(zone) = before.zones.difference(&region.zones).find(|zone| zones.contains(zone)) {
                 let details = format!("region {id} has left zone {zone}");
                 return Err(Failure::new(Oracle::NoHarm, "a region leaves a zone with a working server", details));
+            }
+            if !region.learners.is_empty() {
+                self.copying_since.insert(*id, if region.learners == before.learners { began } else { now });
             }
         }
         let since = |place: &usize| (*place, self.serving_since.get(place).copied().unwrap_or(now));

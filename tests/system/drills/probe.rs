@@ -24,6 +24,8 @@ pub struct Region {
     /// The zones of these machines.
     pub zones: BTreeSet<char>,
     voters: Vec<u64>,
+    /// The stores to which the region is being copied.
+    pub learners: Vec<u64>,
 }
 
 /// What the probe sees at one time.
@@ -157,8 +159,10 @@ async fn use_port(clients: &Clients, machine: &Machine, turn: u64) -> Result<Res
 }
 
 fn read_region(site: &Site, shown: &Value) -> Region {
-    let peers = shown["peers"].as_array().into_iter().flatten().filter(|peer| peer["role"] != "learner");
-    let voters = Vec::from_iter(peers.filter_map(|peer| peer["store_id"].as_u64()));
+    let peers = shown["peers"].as_array().into_iter().flatten();
+    let (learners, voters): (Vec<_>, Vec<_>) = peers.partition(|peer| peer["role"] == "learner");
+    let stores = |peers: Vec<&Value>| Vec::from_iter(peers.iter().filter_map(|peer| peer["store_id"].as_u64()));
+    let (learners, voters) = (stores(learners), stores(voters));
     let machines = BTreeSet::from_iter(voters.iter().filter_map(|store| site.place_of(*store)));
     Region {
         epoch: ["conf_ver", "version"].iter().filter_map(|part| shown["epoch"][part].as_u64()).sum(),
@@ -166,5 +170,6 @@ fn read_region(site: &Site, shown: &Value) -> Region {
         zones: machines.iter().filter_map(|place| site.machines[*place].zone).collect(),
         machines,
         voters,
+        learners,
     }
 }
