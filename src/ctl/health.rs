@@ -3,7 +3,6 @@
 use client::admin::{AdminClient, Watch};
 use overview::{Overview, Problem, RegionCondition};
 use serde_json::{Value, json};
-use types::remedy::Advice;
 
 use super::error::CtlError;
 use super::output::Output;
@@ -25,15 +24,9 @@ fn to_json(overview: &Overview) -> Value {
     })
 }
 
-/// A line for the finding, and an indented one for each sentence of the advice.
-fn lines(problem: &Problem) -> impl Iterator<Item = String> {
-    let finding = format!("{} {}", if problem.is_critical { "!!" } else { " !" }, problem.finding);
-    std::iter::once(finding)
-        .chain(Advice(&problem.remedies).sentences().map(|(sentence, _)| format!("   - {sentence}")))
-}
-
-/// The problems with their remedies, then a line for each count of unhealthy regions, then the notices.
+/// A line for each problem, then a line for each count of unhealthy regions, then the notices.
 pub fn told(overview: &Overview) -> String {
+    let line = |problem: &Problem| format!("{} {}", if problem.is_critical { "!!" } else { " !" }, problem.text);
     let count = |condition: RegionCondition| {
         let count = overview.unhealthy_regions.of(condition);
         let all = overview.region_count;
@@ -42,7 +35,7 @@ pub fn told(overview: &Overview) -> String {
             .then(|| format!("   {name}: {count} of {all} regions; `raftyard ctl region --only {name}` lists them"))
     };
     let mut lines: Vec<String> =
-        overview.problems.iter().flat_map(lines).chain(RegionCondition::ALL.into_iter().filter_map(count)).collect();
+        overview.problems.iter().map(line).chain(RegionCondition::ALL.into_iter().filter_map(count)).collect();
     if lines.is_empty() {
         lines.push("the cluster is healthy".to_owned());
     }
@@ -77,9 +70,10 @@ mod tests {
         assert_eq!(to_json(&unreachable()), expected);
     }
 
+    /// Scripts pass on only the lines that begin with a mark.
     #[test]
-    fn the_advice_stands_below_its_problem() {
+    fn the_advice_stands_on_the_line_of_its_problem() {
         let told = told(&unreachable());
-        assert!(told.starts_with("!! The cluster") && told.contains("runs.\n   - See docs/alerts.md#"), "{told}");
+        assert!(told.starts_with("!! The cluster") && told.contains("runs. See docs/alerts.md#"), "{told}");
     }
 }
