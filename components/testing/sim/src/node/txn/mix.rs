@@ -124,7 +124,11 @@ impl Mix {
         let has_slow_holders = !is_large && dice.one_in(3);
         jobs.extend([Job::Increment; 30].iter().filter(|_| has_slow_holders));
         let life_time = if is_large { dice.millis(20_000, 40_000) } else { dice.millis(1000, 4000) };
-        let has_jumps = profile.mixture().iter().any(|(fault, _)| *fault == FaultKind::Jump);
+        let has_fault = |kinds: &[FaultKind]| profile.mixture().iter().any(|(fault, _)| kinds.contains(fault));
+        let has_jumps = has_fault(&[FaultKind::Jump]);
+        // A simulated thread that waits for a stalled disk moves the clock of its whole process ahead, like a jump.
+        let has_stalls =
+            has_fault(&[FaultKind::Stall, FaultKind::StallWrites, FaultKind::LeadStalled, FaultKind::RebuildStalled]);
         Self {
             clients: if is_large { 4 } else { dice.within(3, 10) },
             rest: if dice.one_in(3) && !is_large { dice.millis(1, 30) } else { dice.millis(30, 500) },
@@ -136,7 +140,7 @@ impl Mix {
             long_values_one_in: *dice.pick(&[2, 8, 32]),
             late_writes_one_in: 16,
             long_transactions_one_in: if is_large { u64::MAX } else { *dice.pick(&[30, 200]) },
-            invented_lead: Duration::from_secs(if has_jumps || dice.one_in(4) { 300 } else { 8 }),
+            invented_lead: Duration::from_secs(if has_jumps || dice.one_in(4) || has_stalls { 300 } else { 8 }),
             mishaps: *dice.pick(&[0, 10, 40, 120]),
             deaths: *dice.pick(&[0, 3, 10, 30]),
             stalls: if is_large { 0 } else { *dice.pick(&[0, 1, 5]) },
