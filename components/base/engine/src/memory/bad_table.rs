@@ -70,6 +70,10 @@ impl BadTable {
         self.found.lock().as_ref().is_some_and(|bad| bad.fault == fault)
     }
 
+    pub(super) fn are_compactions_held(&self) -> bool {
+        self.are_compactions_held.load(Ordering::Acquire)
+    }
+
     /// Fails if the key lies in the table.
     pub(super) fn read(&self, family: Family, key: &[u8]) -> Result<()> {
         if family == Family::Meta || !self.exists.load(Ordering::Acquire) {
@@ -85,7 +89,7 @@ impl BadTable {
         let is_met = |bad: &&mut Bad| !matches!(bad.fault, TableFault::Unverifiable | TableFault::Io);
         let Some(bad) = found.as_mut().filter(is_met) else { return Ok(()) };
         bad.flushes += 1;
-        if bad.flushes < FLUSHES_PER_COMPACTION || self.are_compactions_held.load(Ordering::Acquire) {
+        if bad.flushes < FLUSHES_PER_COMPACTION || self.are_compactions_held() {
             return Ok(());
         }
         let error = bad.error();

@@ -19,6 +19,7 @@ use super::log::{LogDisk, MemLogEngine};
 use super::space::Space;
 use super::state::MemStateEngine;
 use super::state_content::StateContent;
+use super::tables::{LogTables, Tables};
 use crate::{
     Damage, DamageKind, DataFiles, Disk, DiskSpace, EngineError, Entry, Family, HeartbeatAnswer, IngestFile, RegionLog,
     Result, SnapshotMarker, StoreIdent,
@@ -216,6 +217,19 @@ impl MemDisk {
         self.shared.space.set_capacity(bytes);
     }
 
+    /// Bounds an empty disk, and lets both engines take space on it as RocksDB would, with memtables for a disk of this
+    /// size. Call it before the engines are opened.
+    pub fn keep_tables(&self, capacity: u64) {
+        self.set_capacity(capacity);
+        self.shared.log.lock().tables = Some(LogTables::new(capacity));
+        self.shared.state.lock().tables = Some(Tables::of_state(capacity));
+    }
+
+    /// Lets other programs have so many bytes of the disk, in place of those that they had before.
+    pub fn set_foreign_bytes(&self, bytes: u64) {
+        self.shared.space.foreign.store(bytes, Ordering::Release);
+    }
+
     /// Has the state engine say whether it is crowded.
     pub fn set_crowded(&self, is_crowded: bool) {
         self.shared.is_crowded.store(is_crowded, Ordering::Release);
@@ -231,7 +245,7 @@ impl MemDisk {
         self.shared.start_compaction_bytes.store(bytes, Ordering::Release);
     }
 
-    /// Bytes that are taken, about: logs, flushed data and files.
+    /// Bytes that are taken, about: logs, flushed data and files, also those of other programs.
     pub fn used_bytes(&self) -> u64 {
         self.shared.space.used()
     }

@@ -16,6 +16,8 @@ struct Content {
     bytes: Vec<u8>,
     /// How many of them a sync has made durable.
     synced: usize,
+    /// Whether the state engine has linked them, and counts them among its tables.
+    is_table: bool,
 }
 
 /// Contents, and the names that point to them now and after a crash.
@@ -53,7 +55,7 @@ impl Files {
     /// Makes or replaces a file, durable at once.
     pub(super) fn write(&mut self, path: &Path, bytes: Bytes, space: &Space) -> Result<()> {
         space.check(FaultPoint::FileFinish, bytes.len() as u64)?;
-        let content = self.add(Content { synced: bytes.len(), bytes: bytes.into() });
+        let content = self.add(Content { synced: bytes.len(), bytes: bytes.into(), is_table: false });
         self.names.insert(path.to_owned(), content);
         self.durable_names.insert(path.to_owned(), content);
         self.settle(space);
@@ -100,6 +102,13 @@ impl Files {
             return Err(FaultPoint::FileWrite.io(format!("{} is there already", to.display())));
         }
         self.names.insert(to.to_owned(), content);
+        Ok(())
+    }
+
+    /// The state engine takes a file's bytes over by a link, so they take no space of their own from now on.
+    pub(super) fn share_with_tables(&mut self, path: &Path, space: &Space) -> Result<()> {
+        self.content_mut(path, FaultPoint::Ingest)?.is_table = true;
+        self.settle(space);
         Ok(())
     }
 
@@ -164,7 +173,8 @@ impl Files {
         let named: BTreeSet<u64> = self.names.values().chain(self.durable_names.values()).copied().collect();
         self.contents.retain(|number, _| named.contains(number));
         let seen: BTreeSet<u64> = self.names.values().copied().collect();
-        let bytes = seen.iter().map(|number| self.contents[number].bytes.len() as u64).sum();
+        let own = seen.iter().map(|number| &self.contents[number]).filter(|content| !content.is_table);
+        let bytes = own.map(|content| content.bytes.len() as u64).sum();
         space.files.store(bytes, Ordering::Release);
     }
 }

@@ -11,6 +11,7 @@ use super::disk::{CrashPoint, Process, locked};
 use super::fault::FaultPoint;
 use super::log_content::{LogContent, Undo, op_bytes};
 use super::space::Space;
+use super::tables::LogTables;
 use super::tail::{Tail, UnsyncedWrite};
 use crate::{
     Durability, EngineError, Entry, HeartbeatAnswer, LogBatch, LogEngine, LogStatistics, RegionLog, Result,
@@ -31,6 +32,8 @@ pub(super) struct LogDisk {
     poison: Option<String>,
     /// What the last crash left behind the content.
     tail: Tail,
+    /// `None` on a disk that holds only the live entries.
+    pub(super) tables: Option<LogTables>,
     /// Whether any write was ever made durable.
     has_durable: bool,
     is_damaged: bool,
@@ -76,6 +79,11 @@ impl LogDisk {
         // What a crash left lies on the disk.
         self.has_durable |= !self.unsynced.is_empty();
         self.unsynced.clear();
+        self.close(space);
+    }
+
+    fn close(&mut self, space: &Space) {
+        self.tables.iter_mut().for_each(|log| log.tables.end_process());
         self.poison = None;
         self.is_open = false;
         self.publish(space);
@@ -97,6 +105,10 @@ impl LogDisk {
         // What is found is made durable, as RocksDB does by its recovery.
         self.has_durable |= !self.unsynced.is_empty();
         self.unsynced.clear();
+        if let Some(log) = &mut self.tables {
+            log.tables.end_process();
+            log.flush(space.free())?;
+        }
         self.is_open = true;
         self.statistics = LogStatistics::default();
         self.publish(space);
@@ -104,7 +116,25 @@ impl LogDisk {
     }
 
     fn publish(&self, space: &Space) {
-        space.log.store(self.content.bytes() + self.tail.bytes(), Ordering::Release);
+        let bytes = self.tables.as_ref().map_or_else(|| self.content.bytes() + self.tail.bytes(), LogTables::bytes);
+        space.log.store(bytes, Ordering::Release);
+    }
+
+    /// Fails if so many more bytes do not fit, or if a flush or a compaction has found no space.
+    fn check_space(&self, bytes: u64, space: &Space) -> Result<()> {
+        self.tables.iter().try_for_each(|log| log.tables.check())?;
+        space.check(FaultPoint::LogWrite, bytes)
+    }
+
+    /// Counts the space of a write, before the content has it.
+    fn take_space(&mut self, batch: &LogBatch, bytes: u64, durability: Durability, space: &Space) {
+        let Some(log) = &mut self.tables else { return };
+        log.write(&batch.ops, bytes, &self.content);
+        space.log.store(log.bytes(), Ordering::Release);
+        if log.is_flush_due(durability == Durability::Buffered) {
+            // The flush runs in the background, so only the next write meets its error.
+            _ = log.flush(space.free());
+        }
     }
 
     fn check_poison(&self) -> Result<()> {
@@ -195,6 +225,15 @@ impl MemLogEngine {
         Ok(disk)
     }
 
+    /// Does some work on the tables, if the disk keeps any. `work` also gets the free bytes.
+    fn with_tables<T>(&self, work: impl FnOnce(&mut LogTables, u64) -> T) -> Option<T> {
+        let space = &self.process.shared.space;
+        let mut disk = self.lock(FaultPoint::LogWrite).ok()?;
+        let outcome = work(disk.tables.as_mut()?, space.free());
+        disk.publish(space);
+        Some(outcome)
+    }
+
     fn sync(&self, write: u64) -> Result<()> {
         let covers_many = self.process.shared.log.lock().unsynced.len() > 1;
         let first = if covers_many { self.process.reach(FaultPoint::LogSyncOfMany) } else { Ok(()) };
@@ -221,9 +260,10 @@ impl LogEngine for MemLogEngine {
         disk.check_poison()?;
         disk.content.check(&batch.ops)?;
         let bytes = batch.ops.iter().map(op_bytes).sum();
-        if let Err(error) = reached.and_then(|()| shared.space.check(FaultPoint::LogWrite, bytes)) {
+        if let Err(error) = reached.and_then(|()| disk.check_space(bytes, &shared.space)) {
             return Err(disk.poison(error));
         }
+        disk.take_space(&batch, bytes, durability, &shared.space);
         if durability == Durability::Synced && !shared.faults.are_waiting() {
             disk.write_synced(batch, bytes);
             disk.publish(&shared.space);
@@ -294,10 +334,35 @@ impl LogEngine for MemLogEngine {
         Ok(self.read()?.content.approximate_bytes(region, low, high))
     }
 
+    fn set_low_on_space(&self, is_low: bool) {
+        self.with_tables(|log, _| log.tables.is_low_on_space = is_low);
+    }
+
+    fn tidy(&self) -> Result<()> {
+        self.with_tables(|log, free| log.tables.compact_due(free));
+        Ok(())
+    }
+
+    fn memtable_bytes(&self) -> u64 {
+        self.with_tables(|log, _| log.tables.memtable_bytes).unwrap_or(u64::MAX)
+    }
+
+    fn reclaim(&self) -> Result<()> {
+        let live_bytes = self.process.shared.log.lock().content.bytes();
+        self.with_tables(|log, free| log.reclaim(live_bytes, free)).unwrap_or(Ok(()))
+    }
+
+    fn compaction_bytes(&self) -> u64 {
+        self.with_tables(|log, _| log.tables.backlog_bytes()).unwrap_or(0)
+    }
+
     /// All zero once the process has crashed.
     fn statistics(&self) -> LogStatistics {
         match self.lock(FaultPoint::LogRead) {
-            Ok(disk) => LogStatistics { disk_bytes: disk.content.bytes(), ..disk.statistics },
+            Ok(disk) => {
+                let disk_bytes = disk.tables.as_ref().map_or(disk.content.bytes(), LogTables::bytes);
+                LogStatistics { disk_bytes, ..disk.statistics }
+            }
             Err(_) => LogStatistics::default(),
         }
     }
@@ -307,8 +372,7 @@ impl Drop for MemLogEngine {
     fn drop(&mut self) {
         let mut disk = self.process.shared.log.lock();
         if self.process.is_alive() {
-            disk.is_open = false;
-            disk.poison = None;
+            disk.close(&self.process.shared.space);
         }
     }
 }

@@ -17,11 +17,14 @@
 //! The state engine flushes by itself when a bound of unflushed bytes is met, like a full memtable. A handle that is
 //! dropped in order keeps what the log engine wrote, synced or not, and of the state engine only what was flushed.
 //!
+//! A disk holds only the live data, unless it [keeps tables](MemDisk::keep_tables). Then both engines take space as
+//! RocksDB does: for a write-ahead log, for tombstones and the values that they hide, and for compactions.
+//!
 //! Nothing here draws chance or looks at a clock: where a crash strikes is chosen by the [`Rng`](types::seed::Rng) or
 //! the [`CrashPoint`] that is handed in, and a stall is a hook that the driver provides ([`Fault::Stall`]).
 //!
 //! Reading order: [`disk`], [`fault`], then `log_content`, `tail` and `log`, `tree`, `state_content` and `state`,
-//! `bad_table`, `file`, `files` and [`folder`].
+//! `bad_table`, `file`, `files`, [`folder`], `space` and `tables`.
 
 mod bad_table;
 pub mod disk;
@@ -34,6 +37,7 @@ mod log_content;
 mod space;
 mod state;
 mod state_content;
+mod tables;
 mod tail;
 mod tree;
 

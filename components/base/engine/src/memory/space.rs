@@ -13,13 +13,16 @@ pub(super) struct Space {
     pub(super) log: AtomicU64,
     pub(super) state: AtomicU64,
     pub(super) files: AtomicU64,
+    /// The files of other programs.
+    pub(super) foreign: AtomicU64,
     reserved: AtomicU64,
 }
 
 impl Default for Space {
     fn default() -> Self {
         let zero = || AtomicU64::new(0);
-        Self { capacity: AtomicU64::new(u64::MAX), log: zero(), state: zero(), files: zero(), reserved: zero() }
+        let capacity = AtomicU64::new(u64::MAX);
+        Self { capacity, log: zero(), state: zero(), files: zero(), foreign: zero(), reserved: zero() }
     }
 }
 
@@ -29,14 +32,18 @@ impl Space {
     }
 
     pub(super) fn used(&self) -> u64 {
-        [&self.log, &self.state, &self.files].iter().map(|part| part.load(Ordering::Acquire)).sum()
+        [&self.log, &self.state, &self.files, &self.foreign].iter().map(|part| part.load(Ordering::Acquire)).sum()
+    }
+
+    /// What may still be written.
+    pub(super) fn free(&self) -> u64 {
+        self.capacity.load(Ordering::Acquire).saturating_sub(self.used() + self.reserved())
     }
 
     /// What [`Disk::space`](crate::Disk::space) tells.
     pub(super) fn space(&self) -> Option<DiskSpace> {
         let capacity = self.capacity.load(Ordering::Acquire);
-        let available = capacity.saturating_sub(self.used() + self.reserved());
-        (capacity != u64::MAX).then_some(DiskSpace { capacity, available })
+        (capacity != u64::MAX).then(|| DiskSpace { capacity, available: self.free() })
     }
 
     pub(super) fn reserved(&self) -> u64 {

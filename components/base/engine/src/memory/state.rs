@@ -13,6 +13,7 @@ use super::disk::{Process, locked};
 use super::fault::FaultPoint;
 use super::file::{self, MemFileReader, MemSstWriter};
 use super::state_content::{Moment, StateContent};
+use super::tables::Tables;
 use super::tree::{Node, Tree};
 use crate::polling::refuse_on_poller;
 use crate::state::VERSION_BYTES;
@@ -23,8 +24,9 @@ use crate::{
 
 /// A state engine that lives in memory, on a [`MemDisk`](super::MemDisk).
 ///
-/// A flush that fails changes nothing and may be tried again: memory still holds everything. Dropping the handle ends
-/// its process at its last flush, since nothing more is promised; a caller that needs the rest flushes first.
+/// A flush that fails changes nothing: memory still holds everything. It may be tried again, unless it has found no
+/// space for its tables. Dropping the handle ends its process at its last flush, since nothing more is promised; a
+/// caller that needs the rest flushes first.
 pub struct MemStateEngine {
     process: Process,
 }
@@ -49,6 +51,17 @@ impl MemStateEngine {
     fn now(&self) -> MemSnapshot {
         let moment = self.process.shared.state.lock().current.clone();
         MemSnapshot { process: self.process.clone(), moment }
+    }
+
+    /// Does some work on the tables, if the disk keeps any. `work` also gets the free bytes.
+    fn with_tables<T>(&self, work: impl FnOnce(&mut Tables, u64) -> T) -> Option<T> {
+        let shared = &self.process.shared;
+        let mut content = self.lock(FaultPoint::StateWrite).ok()?;
+        let tables = content.tables.as_mut()?;
+        tables.is_held = shared.bad_table.are_compactions_held();
+        let outcome = work(tables, shared.space.free());
+        content.publish(&shared.space);
+        Some(outcome)
     }
 
     /// Finished files as what they hold.
@@ -82,7 +95,8 @@ impl StateEngine for MemStateEngine {
         if !self.keeps_ends() && batch.ops().iter().any(|op| matches!(op, StateOp::Put(Family::Expiry, ..))) {
             return Err(ends::not_kept());
         }
-        let limit = self.process.shared.options.write_buffer_bytes;
+        let memtable_bytes = self.with_tables(|tables, _| tables.check().map(|()| tables.memtable_bytes));
+        let limit = memtable_bytes.unwrap_or(Ok(self.process.shared.options.write_buffer_bytes))?;
         let unflushed = self.lock(FaultPoint::StateWrite)?.unflushed_bytes();
         if unflushed > 0 && unflushed.saturating_add(batch.bytes() as u64) > limit {
             self.flush()?;
@@ -100,11 +114,10 @@ impl StateEngine for MemStateEngine {
     fn flush(&self) -> Result<()> {
         self.process.reach(FaultPoint::StateFlush)?;
         self.process.shared.bad_table.flush()?;
+        let shared = &self.process.shared;
         let mut content = self.lock(FaultPoint::StateFlush)?;
-        let space = &self.process.shared.space;
-        space.check(FaultPoint::StateFlush, content.unflushed_bytes())?;
-        content.flush(space);
-        Ok(())
+        content.tables.iter_mut().for_each(|tables| tables.is_held = shared.bad_table.are_compactions_held());
+        content.flush(&shared.space)
     }
 
     fn persisted_round(&self, writer: WriterId) -> Result<Round> {
@@ -129,17 +142,27 @@ impl StateEngine for MemStateEngine {
         Ok(Box::new(MemFileReader::new(read.into_iter().flat_map(|(_, pairs)| pairs).collect())))
     }
 
-    /// The files are copied: they stay until [`MemDisk::remove_file`](super::MemDisk::remove_file).
+    /// The files stay until [`MemDisk::remove_file`](super::MemDisk::remove_file). They are linked on a disk that keeps
+    /// tables, and copied on any other.
     fn ingest(&self, files: &[IngestFile]) -> Result<()> {
         self.process.reach(FaultPoint::Ingest)?;
         if !self.keeps_ends() && files.iter().any(|file| file.family == Family::Expiry) {
             return Err(ends::not_kept());
         }
         let read = self.read_files(files)?;
+        let overlaps = |tables: &mut Tables, _| read.iter().any(|(family, pairs)| tables.has_unflushed(*family, pairs));
+        if self.with_tables(overlaps) == Some(true) {
+            self.flush()?;
+        }
         let mut content = self.lock(FaultPoint::Ingest)?;
         let space = &self.process.shared.space;
-        let bytes = read.iter().flat_map(|(_, pairs)| pairs).map(|(key, value)| (key.len() + value.len()) as u64).sum();
-        space.check(FaultPoint::Ingest, bytes)?;
+        if content.tables.is_some() {
+            let mut stored = self.process.shared.files.lock();
+            files.iter().try_for_each(|file| stored.share_with_tables(&file.path, space))?;
+        } else {
+            let pairs = read.iter().flat_map(|(_, pairs)| pairs);
+            space.check(FaultPoint::Ingest, pairs.map(|(key, value)| (key.len() + value.len()) as u64).sum())?;
+        }
         for (family, pairs) in read {
             content.ingest(family, pairs, space);
         }
@@ -148,13 +171,13 @@ impl StateEngine for MemStateEngine {
 
     fn approximate_bytes(&self, range: &KeyRange) -> Result<u64> {
         refuse_on_poller(ColumnFamily::Default.into());
-        let current = &self.lock(FaultPoint::StateRead)?.current;
-        Ok(current.user_amount_in(range).bytes + current.family(Family::Expiry).amount_in(range).bytes)
+        let content = self.lock(FaultPoint::StateRead)?;
+        Ok(Family::OF_REGIONS.into_iter().map(|family| content.bytes_in(family, range)).sum())
     }
 
     fn approximate_bytes_in(&self, family: ColumnFamily, range: &KeyRange) -> Result<u64> {
         refuse_on_poller(family.into());
-        Ok(self.lock(FaultPoint::StateRead)?.current.family(family.into()).amount_in(range).bytes)
+        Ok(self.lock(FaultPoint::StateRead)?.bytes_in(family.into(), range))
     }
 
     fn keeps_ends(&self) -> bool {
@@ -169,18 +192,43 @@ impl StateEngine for MemStateEngine {
         self.process.shared.is_crowded.load(Ordering::Acquire)
     }
 
+    fn compact(&self, range: &KeyRange) {
+        if self.with_tables(|tables, _| tables.is_held) == Some(false) && !range.is_empty() && self.flush().is_ok() {
+            self.with_tables(|tables, free| tables.compact_range(range, free));
+        }
+    }
+
+    fn background_errors(&self) -> u64 {
+        self.with_tables(|tables, _| tables.check().is_err().into()).unwrap_or(0)
+    }
+
+    fn set_low_on_space(&self, is_low: bool) {
+        self.with_tables(|tables, _| tables.is_low_on_space = is_low);
+    }
+
+    fn adapt(&self) {
+        self.with_tables(Tables::compact_due);
+    }
+
     fn compaction_bytes(&self) -> u64 {
-        self.process.shared.compaction_bytes.load(Ordering::Acquire)
+        let backlog = self.with_tables(|tables, _| tables.backlog_bytes()).unwrap_or(0);
+        self.process.shared.compaction_bytes.load(Ordering::Acquire).saturating_add(backlog)
     }
 
     fn start_compaction_bytes(&self) -> u64 {
         self.process.shared.start_compaction_bytes.load(Ordering::Acquire)
     }
 
-    /// Exact.
+    /// Exact, unless the disk keeps tables.
     fn approximate_keys(&self, range: &KeyRange) -> Result<u64> {
         refuse_on_poller(ColumnFamily::Default.into());
-        Ok(self.lock(FaultPoint::StateRead)?.current.user_amount_in(range).keys)
+        let content = self.lock(FaultPoint::StateRead)?;
+        Ok(ColumnFamily::ALL.into_iter().map(|family| content.keys_in(family.into(), range)).sum())
+    }
+
+    fn approximate_deletions(&self, range: &KeyRange) -> Result<u64> {
+        let count = |tables: &mut Tables, _| ColumnFamily::ALL.map(|of| tables.deletions_in(of.into(), range));
+        Ok(self.with_tables(count).into_iter().flatten().sum())
     }
 
     fn data_files(&self) -> Option<&dyn crate::DataFiles> {

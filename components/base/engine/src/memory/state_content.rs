@@ -1,24 +1,22 @@
 //! What a state engine holds, and every state that a crash may put it back to.
 
-use std::ops::{Add, Bound};
+use std::ops::Bound;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use types::{ColumnFamily, KeyRange};
+use types::KeyRange;
 
+use super::fault::FaultPoint;
 use super::file::Pair;
 use super::space::Space;
-use super::tree::{Amount, Tree};
-use crate::{Family, StateBatch, StateOp, StateStatistics};
+use super::tables::Tables;
+use super::tree::Tree;
+use crate::{Family, Result, StateBatch, StateOp, StateStatistics};
 
 /// One moment of all column families. Cloning it costs nothing.
 #[derive(Clone, Default)]
 pub(super) struct Moment {
     families: [Tree; Family::ALL.len() + 1],
-}
-
-fn user_families() -> impl Iterator<Item = Family> {
-    ColumnFamily::ALL.into_iter().map(Family::User)
 }
 
 impl Moment {
@@ -46,10 +44,6 @@ impl Moment {
 
     fn bytes(&self) -> u64 {
         self.families.iter().map(Tree::bytes).sum()
-    }
-
-    pub(super) fn user_amount_in(&self, range: &KeyRange) -> Amount {
-        user_families().map(|family| self.family(family).amount_in(range)).fold(Amount::default(), Add::add)
     }
 
     fn apply(&mut self, batch: &StateBatch) {
@@ -91,6 +85,12 @@ enum Event {
     Ingested(Ingested),
 }
 
+impl Event {
+    fn batch(&self) -> Option<&StateBatch> {
+        if let Self::Batch(batch) = self { Some(batch) } else { None }
+    }
+}
+
 /// The state engine's part of a disk.
 #[derive(Clone, Default)]
 pub(super) struct StateContent {
@@ -103,6 +103,8 @@ pub(super) struct StateContent {
     unflushed_bytes: u64,
     unflushed_batches: usize,
     ingested_bytes: u64,
+    /// `None` on a disk that holds only the live data.
+    pub(super) tables: Option<Tables>,
     pub(super) is_open: bool,
     /// Since it was opened.
     statistics: StateStatistics,
@@ -131,23 +133,45 @@ impl StateContent {
         StateStatistics { unflushed_bytes: self.unflushed_bytes, disk_bytes: self.disk_bytes(), ..self.statistics }
     }
 
+    /// The bytes of a range. Only tables count what was deleted.
+    pub(super) fn bytes_in(&self, family: Family, range: &KeyRange) -> u64 {
+        match &self.tables {
+            Some(tables) => tables.bytes_in(family, range),
+            None => self.current.family(family).amount_in(range).bytes,
+        }
+    }
+
+    /// The keys of a range. Only tables count what was overwritten.
+    pub(super) fn keys_in(&self, family: Family, range: &KeyRange) -> u64 {
+        match &self.tables {
+            Some(tables) => tables.keys_in(family, range),
+            None => self.current.family(family).amount_in(range).keys,
+        }
+    }
+
     fn disk_bytes(&self) -> u64 {
-        self.flushed.bytes() + self.ingested_bytes
+        self.tables.as_ref().map_or_else(|| self.flushed.bytes() + self.ingested_bytes, Tables::bytes)
     }
 
     pub(super) fn write(&mut self, batch: &StateBatch) {
         self.current.apply(batch);
+        self.tables.iter_mut().for_each(|tables| tables.write(batch));
         self.unflushed_bytes += batch.bytes() as u64;
         self.unflushed_batches += 1;
         self.since.push(Event::Batch(batch.clone()));
     }
 
-    pub(super) fn flush(&mut self, space: &Space) {
+    pub(super) fn flush(&mut self, space: &Space) -> Result<()> {
+        match &mut self.tables {
+            Some(tables) => tables.flush(space.free())?,
+            None => space.check(FaultPoint::StateFlush, self.unflushed_bytes)?,
+        }
         if self.unflushed_batches > 0 {
             self.statistics.flushes += 1;
             self.statistics.flushed_bytes += self.unflushed_bytes;
         }
         self.restart_from(self.current.clone(), space);
+        Ok(())
     }
 
     /// Makes a moment the durable one and the only one.
@@ -159,7 +183,7 @@ impl StateContent {
         self.publish(space);
     }
 
-    fn publish(&self, space: &Space) {
+    pub(super) fn publish(&self, space: &Space) {
         space.state.store(self.disk_bytes(), Ordering::Release);
     }
 
@@ -177,11 +201,15 @@ impl StateContent {
                 Event::Ingested(ingested) => ingested.apply(&mut moment),
             }
         }
+        if let Some(tables) = &mut self.tables {
+            tables.fall_back(self.since.iter().filter_map(Event::batch).take(batches));
+        }
         self.is_open = false;
         self.restart_from(moment, space);
     }
 
     pub(super) fn ingest(&mut self, family: Family, pairs: Vec<Pair>, space: &Space) {
+        self.tables.iter_mut().for_each(|tables| tables.ingest(family, &pairs));
         let ingested = Ingested { family, pairs };
         ingested.apply(&mut self.current);
         self.ingested_bytes += ingested.bytes();

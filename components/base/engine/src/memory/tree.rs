@@ -163,6 +163,31 @@ impl Tree {
         best
     }
 
+    /// The pairs of a range, in order.
+    pub(super) fn nodes_in<'a>(&'a self, range: &'a KeyRange) -> impl Iterator<Item = &'a Arc<Node>> {
+        let first = self.first_from(Bound::Included(&range.start));
+        let nodes = std::iter::successors(first, |node| self.first_from(Bound::Excluded(&node.key)));
+        nodes.take_while(|node| range.is_below_end(&node.key))
+    }
+
+    /// The lowest key that has at least so many bytes of pairs between `start` and itself.
+    pub(super) fn key_behind(&self, start: &[u8], bytes: u64) -> Option<&Bytes> {
+        let wanted = self.amount_below(start).bytes + bytes;
+        let mut link = &self.root;
+        let mut passed = 0;
+        let mut best = None;
+        while let Some(node) = link {
+            if passed + amount(&node.left).bytes >= wanted {
+                best = Some(&node.key);
+                link = &node.left;
+            } else {
+                passed += (node.amount - amount(&node.right)).bytes;
+                link = &node.right;
+            }
+        }
+        best
+    }
+
     /// Sets a key's value.
     pub(super) fn insert(&mut self, key: Bytes, value: Bytes) {
         let priority = priority(&key);
@@ -179,12 +204,21 @@ impl Tree {
 
     /// Removes all keys of a range.
     pub(super) fn remove_range(&mut self, range: &KeyRange) {
+        self.take_range(range);
+    }
+
+    /// Removes all keys of a range, and returns them.
+    pub(super) fn take_range(&mut self, range: &KeyRange) -> Self {
         if range.is_empty() || self.amount_in(range).keys == 0 {
-            return;
+            return Self::default();
         }
         let (below, rest) = split(self.root.take(), &range.start);
-        let above = range.end_bound().and_then(|end| split(rest, end).1);
+        let (inside, above) = match range.end_bound() {
+            Some(end) => split(rest, end),
+            None => (rest, None),
+        };
         self.root = merge(below, above);
+        Self { root: inside }
     }
 }
 

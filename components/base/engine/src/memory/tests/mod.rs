@@ -8,6 +8,7 @@ mod faults;
 mod folder;
 mod misuse;
 mod physical;
+mod tables;
 
 use std::path::Path;
 use std::sync::Arc;
