@@ -74,6 +74,13 @@ impl Client {
         Self { cluster: self.cluster.with_timeout(timeout) }
     }
 
+    /// Returns the same client with smaller requests. For tests with small disks.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_request_bytes(&self, bytes: usize) -> Self {
+        self.clone().changed(|cluster| cluster.batch_bytes = bytes)
+    }
+
     /// Returns the same client with *unique commits*: no two of its commits share a timestamp, so each can serve as an
     /// etcd revision (E1).
     ///

@@ -99,6 +99,8 @@ pub struct ClusterSession {
     oracle: Arc<SharedOracle>,
     timeout: Duration,
     is_background: bool,
+    /// The most bytes in one request.
+    pub batch_bytes: usize,
     /// Whether each commit must get a timestamp of its own from the TSO, as etcd's revisions need (E1).
     pub has_unique_commits: bool,
     /// The owner id of the session's advisory range lock, or zero if it has none. Such a lock makes other writers of a
@@ -131,6 +133,7 @@ impl ClusterSession {
             host,
             timeout: DEFAULT_TIMEOUT,
             is_background: false,
+            batch_bytes: MAX_BATCH_BYTES,
             has_unique_commits: false,
             range_lock: 0,
             epoch: 0,
@@ -387,7 +390,7 @@ impl ClusterSession {
                 let region = self.host.locate(&Target::at(key::encode(&keys[start]), self.deadline())).await?;
                 let limit = start + count_in(&region, &keys[start..]).min(MAX_BATCH_KEYS);
                 let mut size = bytes(start);
-                while end < limit && size + bytes(end) <= MAX_BATCH_BYTES {
+                while end < limit && size + bytes(end) <= self.batch_bytes {
                     size += bytes(end);
                     end += 1;
                 }

@@ -119,6 +119,26 @@ impl LogEngine for WatchedLog {
         self.inner.approximate_bytes(region, low, high)
     }
 
+    fn set_low_on_space(&self, is_low: bool) {
+        self.inner.set_low_on_space(is_low);
+    }
+
+    fn tidy(&self) -> Result<()> {
+        self.inner.tidy()
+    }
+
+    fn memtable_bytes(&self) -> u64 {
+        self.inner.memtable_bytes()
+    }
+
+    fn reclaim(&self) -> Result<()> {
+        self.inner.reclaim()
+    }
+
+    fn compaction_bytes(&self) -> u64 {
+        self.inner.compaction_bytes()
+    }
+
     fn statistics(&self) -> LogStatistics {
         self.inner.statistics()
     }
@@ -184,7 +204,7 @@ impl StateEngine for WatchedState {
             self.disk.peek_file(file).into_iter().map(move |(key, value)| (family, key, value))
         };
         let pairs: Vec<_> = files.iter().flat_map(pairs_of).collect();
-        self.inner.ingest(files)?;
+        self.noting_flush(|| self.inner.ingest(files))?;
         self.life.note(INGEST, &[pairs.len() as u64]);
         self.life.observe(|| Event::StateIngested { pairs: Arc::new(pairs) });
         Ok(())
@@ -202,6 +222,26 @@ impl StateEngine for WatchedState {
         self.inner.is_crowded()
     }
 
+    fn compact(&self, range: &KeyRange) {
+        self.noting_flush(|| self.inner.compact(range));
+    }
+
+    fn background_errors(&self) -> u64 {
+        self.inner.background_errors()
+    }
+
+    fn set_low_on_space(&self, is_low: bool) {
+        self.inner.set_low_on_space(is_low);
+    }
+
+    fn adapt(&self) {
+        self.inner.adapt();
+    }
+
+    fn compaction_bytes(&self) -> u64 {
+        self.inner.compaction_bytes()
+    }
+
     fn approximate_bytes(&self, range: &KeyRange) -> Result<u64> {
         self.inner.approximate_bytes(range)
     }
@@ -214,6 +254,10 @@ impl StateEngine for WatchedState {
         self.inner.approximate_keys(range)
     }
 
+    fn approximate_deletions(&self, range: &KeyRange) -> Result<u64> {
+        self.inner.approximate_deletions(range)
+    }
+
     fn data_files(&self) -> Option<&dyn engine::DataFiles> {
         self.inner.data_files()
     }
@@ -224,6 +268,16 @@ impl StateEngine for WatchedState {
 }
 
 impl WatchedState {
+    /// Makes a call that may begin with a flush.
+    fn noting_flush<T>(&self, call: impl FnOnce() -> T) -> T {
+        let before = self.disk.unflushed_state_batches();
+        let outcome = call();
+        if self.disk.unflushed_state_batches() < before {
+            self.flushed();
+        }
+        outcome
+    }
+
     fn flushed(&self) {
         self.life.note(STATE_FLUSH, &[]);
         self.life.observe(|| Event::StateFlushed);

@@ -110,7 +110,7 @@ impl HealthCheck {
 
     /// The answers to the questions of health. The wires to the asking person are never cut, which makes outages
     /// hardest to see.
-    fn poll(&self, world: &World) -> Poll {
+    pub(super) fn poll(&self, world: &World) -> Poll {
         let coordinator = at_work(world, &world.nodes[world.coordinator_node()]);
         let Some(mut poll) = coordinator.and_then(|_| world.ask_coordinator(of_coordinator)) else {
             return Poll { pd_error: Some("no answer".to_owned()), ..Poll::default() };

@@ -3,4 +3,5 @@
 pub(crate) mod health;
 mod move_in;
 pub(crate) mod scheduling;
+pub(crate) mod space;
 pub(crate) mod system;

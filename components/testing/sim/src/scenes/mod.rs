@@ -42,6 +42,7 @@ mod rollbacks;
 mod sites;
 mod slow_disks;
 mod slow_snapshots;
+mod space;
 mod spans;
 mod stage;
 mod standbys;
@@ -62,6 +63,7 @@ use crate::outcome::{Failure, Report, caught};
 use crate::phases::founding;
 use crate::setup::Settings;
 use crate::setup::profile::Profile;
+use crate::setup::scale;
 use crate::setup::shape::Shape;
 use crate::setup::way_in::WayIn;
 use crate::simulation::Simulation;
@@ -76,6 +78,8 @@ pub struct Scene {
     stores: usize,
     /// With a life time the stores advance the safe points. Without one, only the script moves the safe points.
     life_time: Option<Duration>,
+    /// Each byte stands for so many bytes of production.
+    scale: u64,
     script: fn(&mut StagedCluster<'_>) -> Played,
 }
 
@@ -87,6 +91,7 @@ macro_rules! scene {
             way: WayIn::Single,
             stores: 3,
             life_time: None,
+            scale: 1,
             script: $module::$script,
         }
     };
@@ -95,6 +100,9 @@ macro_rules! scene {
     };
     ($module:ident::$script:ident on five) => {
         Scene { stores: lost::STORES, ..scene!($module::$script) }
+    };
+    ($module:ident::$script:ident scaled) => {
+        Scene { scale: scale::SCALE, life_time: Some(scale::LIFE_TIME), ..scene!($module::$script by Init) }
     };
     ($module:ident::$script:ident, $life_time:expr) => {
         Scene { life_time: Some($life_time), ..scene!($module::$script) }
@@ -272,6 +280,13 @@ pub const SCENES: &[Scene] = &[
     scene!(standbys::a_replicator_dies_in_a_window),
     scene!(standbys::a_replicator_outlives_a_failover),
     scene!(standbys::leased_keys_change_clusters),
+    scene!(space::deletes_meet_full_disks scaled),
+    scene!(space::deletes_meet_a_smaller_follower scaled),
+    scene!(space::servers_join_full_disks scaled),
+    scene!(space::a_full_primary_switches_over scaled),
+    scene!(space::a_full_standby_takes_over scaled),
+    scene!(space::deletes_meet_a_full_standby scaled),
+    scene!(space::full_sites_are_cured scaled),
     scene!(hosted::a_deposed_coordinator_is_asked by Init),
     scene!(hosted::a_coordinator_misses_a_term by Init),
     scene!(hosted::members_take_timestamps),
@@ -333,8 +348,10 @@ impl Scene {
     pub(crate) fn play(&self, settings: &Settings) -> Result<Report, Box<Failure>> {
         let manual = GcConfig { walks: false, ..GcConfig::default() };
         let gc = self.life_time.map_or(manual, |life_time| GcConfig { life_time, walks: true, ..Default::default() });
+        let gc = GcConfig { history_bytes: gc.history_bytes / self.scale, ..gc };
         let spares = if self.way == WayIn::Single { 0 } else { hosts::SPARES };
         let mut simulation = prepare_scene(settings.seed, (self.stores, spares), self.kind, gc, settings.verbose);
+        simulation.world.shape.scale = self.scale;
         founding::choose_way(&mut simulation, self.way, settings.seed);
         caught(settings, simulation, |simulation| {
             let mut stage = StagedCluster::new(simulation);

@@ -10,12 +10,13 @@ use futures::future::ready;
 use layer::{BoxFuture, unless};
 use parking_lot::Mutex;
 use standby::{Error, Options, Outside, Site, Standby};
-use txn::{Client, GcConfig, Transaction};
+use txn::{Client, Transaction};
 use types::{ClusterId, ClusterKind, KeyRange, Timestamp};
 
 use super::prepare_scene;
 use super::stage::{Played, StagedCluster, require};
 use crate::node::txn::shared::key_leases;
+use crate::phases::founding;
 
 const TURN: Duration = Duration::from_millis(5);
 const BOUND: Duration = Duration::from_secs(60);
@@ -63,7 +64,13 @@ impl Both {
 
 /// A task that is killed when this is dropped.
 pub(super) struct Process {
-    _alive: oneshot::Sender<()>,
+    alive: oneshot::Sender<()>,
+}
+
+impl Process {
+    pub(super) fn has_ended(&self) -> bool {
+        self.alive.is_canceled()
+    }
 }
 
 /// What the clients of the bank have been told.
@@ -82,10 +89,24 @@ pub(super) struct Sites<'a> {
 
 /// Opens the scene's cluster and a second one, and plays a script on them.
 pub(super) fn with_sites(stage: &mut StagedCluster<'_>, script: fn(&mut Sites<'_>) -> Played) -> Played {
-    let (seed, gc) = (stage.simulation.world.dice.number(), GcConfig { walks: false, ..GcConfig::default() });
-    let mut second = prepare_scene(seed, (3, 0), ClusterKind::TXN, gc, false);
+    with_opened_sites(stage, |_, stage| stage.open(), script)
+}
+
+/// The same, where `open` starts the cluster of a site. The second cluster is prepared like the first one.
+pub(super) fn with_opened_sites(
+    stage: &mut StagedCluster<'_>,
+    open: impl Fn(usize, &mut StagedCluster<'_>) -> Played,
+    script: impl FnOnce(&mut Sites<'_>) -> Played,
+) -> Played {
+    let first = &mut stage.simulation.world;
+    let seed = first.dice.number();
+    let gc = first.transactions.as_ref().expect("a scene has transactions").shared.mix.gc.clone();
+    let machines = (first.shape.stores, first.shape.machines - first.shape.stores);
+    let mut second = prepare_scene(seed, machines, ClusterKind::TXN, gc, false);
+    second.world.shape.scale = first.shape.scale;
+    founding::choose_way(&mut second, first.hosting.way, seed);
     let mut stages = [StagedCluster::new(stage.simulation), StagedCluster::new(&mut second)];
-    stages.iter_mut().try_for_each(StagedCluster::open)?;
+    stages.iter_mut().enumerate().try_for_each(|(site, stage)| open(site, stage))?;
     let sites = [0, 1].map(|at| {
         let client = key_leases(&stages[at].client).client().clone();
         Site { client, id: ClusterId(at as u64 + 1), address: at.to_string() }
@@ -103,7 +124,8 @@ impl Sites<'_> {
             if is_so(self) {
                 return Ok(());
             }
-            self.stages.iter_mut().try_for_each(|stage| stage.pass(TURN))?;
+            self.stages[0].pass(TURN)?;
+            self.stages[1].pass(TURN).map_err(|wrong| format!("{wrong} (at the second site)"))?;
             self.bank.lock().wrong.take().map_or(Ok(()), Err)?;
         }
         require(false, &format!("{what} in time"), BOUND)
@@ -118,7 +140,7 @@ impl Sites<'_> {
         let (alive, killed) = oneshot::channel();
         let task = task(self.both.clone());
         self.stages[0].parts.executor.spawn(Box::pin(async move { _ = unless(killed, task).await }));
-        Process { _alive: alive }
+        Process { alive }
     }
 
     pub(super) fn outcome<T: Send + 'static, F>(&mut self, what: &str, task: impl FnOnce(Both) -> F) -> Played<T>

@@ -58,6 +58,7 @@ impl<'a> StagedCluster<'a> {
         simulation.world.shape.store = StoreConfig { split: SplitConfig::default().never(), ..StoreConfig::default() };
         (simulation.world.shape.placement, simulation.world.shape.disk) =
             (PlacementConfig::default(), MemOptions::default());
+        simulation.world.shape.scale_down();
         // Again, because the checkers know the settings of the stores.
         simulation.world.admit_guests();
         let parts = simulation.clients.add_client();
@@ -88,8 +89,12 @@ impl<'a> StagedCluster<'a> {
         self.simulation.world.recorder.observe(StoreId(0), Event::Txn(event));
     }
 
-    pub(super) fn until(&mut self, what: &str, mut is_so: impl FnMut(&Simulation) -> bool) -> Played {
-        self.simulation.until(BOUND, what, |simulation| is_so(simulation)).map_err(|wrong| match wrong {
+    pub(super) fn until(&mut self, what: &str, is_so: impl FnMut(&Simulation) -> bool) -> Played {
+        self.within(BOUND, what, is_so)
+    }
+
+    pub(super) fn within(&mut self, bound: Duration, what: &str, mut is_so: impl FnMut(&Simulation) -> bool) -> Played {
+        self.simulation.until(bound, what, |simulation| is_so(simulation)).map_err(|wrong| match wrong {
             late if late.starts_with("not within") => format!("scene: {late}"),
             wrong => wrong,
         })
@@ -116,6 +121,12 @@ impl<'a> StagedCluster<'a> {
     pub(super) fn wait<T>(&mut self, pending: Pending<T>) -> Played<T> {
         self.until("a task ends", |_| pending.0.lock().is_some())?;
         Ok(pending.0.lock().take().expect("the task has ended"))
+    }
+
+    /// Runs a task that may take long.
+    pub(super) fn run_within(&mut self, bound: Duration, what: &str, task: BoxFuture<'static, ()>) -> Played {
+        let pending = self.spawn(task)?;
+        self.within(bound, what, |_| pending.0.lock().is_some())
     }
 
     /// Runs a task that must succeed.

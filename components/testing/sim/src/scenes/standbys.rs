@@ -65,7 +65,7 @@ impl Sites<'_> {
         self.pass(4 * MOMENT).map(|()| whole)
     }
 
-    fn start_front(&mut self, site: usize) -> Front {
+    pub(super) fn start_front(&mut self, site: usize) -> Front {
         let config = Config {
             cluster: self.both.sites[site].id,
             store: StoreId(1),

@@ -6,6 +6,7 @@ pub(crate) mod feature;
 mod members;
 pub(crate) mod profile;
 pub(crate) mod rules;
+pub(crate) mod scale;
 mod schedulers;
 pub(crate) mod shape;
 mod small_disks;

@@ -40,6 +40,8 @@ pub(crate) struct Shape {
     pub(crate) disk: MemOptions,
     /// How much fits on a store's disk.
     pub(crate) disk_bytes: u64,
+    /// Each byte stands for so many bytes of production.
+    pub(crate) scale: u64,
     /// Whether the log that is kept for machines that are off is looked at.
     pub(crate) has_long_absences: bool,
     /// How the coordinator places regions while everything is disturbed.
@@ -104,6 +106,7 @@ impl Shape {
             store,
             disk,
             disk_bytes: u64::MAX,
+            scale: 1,
             has_long_absences: false,
             placement,
             balances: true,

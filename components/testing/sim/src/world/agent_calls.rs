@@ -5,7 +5,7 @@ use std::time::Duration;
 use node::agent::{Call, CallId, Output};
 
 use super::wire::{Cargo, Packet};
-use super::{World, hosting, rebuilds};
+use super::{World, hosting, rebuilds, scale};
 use crate::node::Endpoint;
 use crate::node::agent::{AgentDriver, OpenCall};
 use crate::node::coordinator_node::ToCoordinator;
@@ -63,6 +63,7 @@ pub(crate) fn attempt(world: &mut World, at: usize, open: OpenCall) {
 }
 
 pub(crate) fn tell_coordinator(world: &mut World, at: usize, after: Duration, mut what: ToCoordinator) {
+    scale::enlarge(world.shape.scale, world.nodes[at].running(), &mut what);
     world.tap.pass(world.nodes[at].running(), &mut what);
     let cargo = Cargo::ToCoordinator { store: world.nodes[at].store, what: Box::new(what) };
     if let Some(to) = hosting::way_to_coordinator(world, at) {

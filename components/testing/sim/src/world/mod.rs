@@ -7,7 +7,7 @@
 //!
 //! Reading order: this file, `happening` and `schedule`, `turn` (a process does something), `sending` with `wire` and
 //! `agent_calls` (what leaves a process), `endings`, `watching`, `view`. Then the kinds of clusters: `hosting` with
-//! `outsiders`, `static_cluster` with `growth`, `transactions`, and `rebuilds`.
+//! `outsiders`, `static_cluster` with `growth`, `transactions`, `rebuilds`, and `scale`.
 
 pub(crate) mod agent_calls;
 pub(crate) mod endings;
@@ -16,6 +16,7 @@ pub(crate) mod happening;
 pub(crate) mod hosting;
 mod outsiders;
 pub(crate) mod rebuilds;
+mod scale;
 mod schedule;
 pub(crate) mod sending;
 pub(crate) mod static_cluster;

@@ -40,7 +40,7 @@ impl World {
 
     /// Whether there are as many regions as splits by chance may make. Races may make more.
     pub(crate) fn has_all_regions(&self) -> bool {
-        self.led().len() >= self.shape.regions * MOST_REGIONS_EACH
+        self.shape.scale == 1 && self.led().len() >= self.shape.regions * MOST_REGIONS_EACH
     }
 
     /// Reads the coordinator's state without an event. `None` while the coordinator does not serve.

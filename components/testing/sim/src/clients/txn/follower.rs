@@ -100,7 +100,7 @@ impl Follower {
     async fn follow(&self, user: &Arc<User>, options: &FollowOptions) -> bool {
         let mishaps = Unreliable { user: Arc::clone(user), crash_one_in: self.crash_one_in };
         let folder = Intercepted::new(self.files.clone(), mishaps);
-        let cluster = ClusterAccess::new(Arc::new(Clock(Arc::clone(user))), Some(user.client.clone()));
+        let cluster = ClusterAccess::new(Arc::new(Clock(user.client.clone())), Some(user.client.clone()));
         let run = Run { id: user.within(0, u64::MAX - 1), began_ms: 0 };
         match user.call("follow", backup::follow(&cluster, ClusterId(1), &folder, options, run)).await {
             Ok(_) => return true,
@@ -189,7 +189,7 @@ impl Interceptor for Unreliable {
 }
 
 /// A follower needs only the clock of the regions.
-struct Clock(Arc<User>);
+pub(crate) struct Clock(pub(crate) txn::Client);
 
 fn raw<T>() -> Served<'static, T> {
     Box::pin(async { Err(Failure::Refused("a follower sends no raw request".to_owned())) })
@@ -221,10 +221,10 @@ impl Regions for Clock {
     }
 
     fn now(&self) -> Instant {
-        self.0.client.host().now()
+        self.0.host().now()
     }
 
     fn sleep(&self, time: Duration) -> BoxFuture<'static, ()> {
-        self.0.client.host().sleep(time)
+        self.0.host().sleep(time)
     }
 }
