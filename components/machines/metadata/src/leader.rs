@@ -629,6 +629,7 @@ fn load(stats: &StoreStats) -> StoreLoad {
     StoreLoad {
         capacity_bytes: stats.capacity,
         available_bytes: stats.available,
+        data_bytes: stats.used_size,
         region_count: u64::from(stats.region_count),
         sending_snapshots: u64::from(stats.sending_snap_count),
         receiving_snapshots: u64::from(stats.receiving_snap_count) + u64::from(stats.applying_snap_count),

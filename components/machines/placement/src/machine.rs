@@ -394,7 +394,9 @@ impl Placement {
         commands: &mut Vec<RegionCommand>,
     ) {
         let is_first = self.cluster.store(store).is_some_and(|known| known.load.is_none());
+        let is_stale = self.context(now).has_stale_data(store, &load);
         if let Some(known) = self.cluster.store_mut(store) {
+            known.stale_since = is_stale.then(|| known.stale_since.unwrap_or(now));
             if is_first {
                 // Without this, repairs would find the new store only with their regions' next reports. The others wait
                 // already.
@@ -410,7 +412,9 @@ impl Placement {
                 // A copy can take minutes, and its region gets no other operator meanwhile.
                 self.waiting.extend(self.controller.give_up_copies_from(now, &self.cluster, store));
             }
-            if must_hand_over || self.cluster.store(store).is_some_and(|known| self.context(now).is_shedding(known)) {
+            let loses_replicas =
+                |known| self.context(now).is_shedding(known) || self.context(now).may_drop_stale(known);
+            if must_hand_over || self.cluster.store(store).is_some_and(loses_replicas) {
                 self.waiting.extend(self.cluster.regions_on(store));
             }
         }

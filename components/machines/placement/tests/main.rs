@@ -13,4 +13,5 @@ mod operators;
 mod repairs;
 mod replacements;
 mod spares;
+mod stale_replicas;
 mod system;

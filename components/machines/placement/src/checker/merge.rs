@@ -58,12 +58,17 @@ fn is_hot(context: Context<'_>, region: &RegionReport) -> bool {
 }
 
 /// Whether a region may take part in a merge. One that this placement has not known for long may have been split just
-/// before, so nothing merges for a while after a start.
+/// before, so nothing merges for a while after a start. Nor does a region with a replica on a full disk: it may have
+/// been split so that its snapshots fit there (D18).
 fn is_ready(context: Context<'_>, region: &RegionReport) -> bool {
     let split = context.cluster.table().last_split(region.id()).unwrap_or(context.now);
     context.now.since(split) > context.config.split_merge_interval
         && context.controller.occupant(region.id()).is_none()
-        && region.descriptor.peers.iter().all(|peer| context.is_healthy(region, *peer))
+        && region
+            .descriptor
+            .peers
+            .iter()
+            .all(|peer| context.is_healthy(region, *peer) && !context.is_full(peer.store_id))
 }
 
 /// The region's peers move to the neighbour's stores first, as far as they are on others.

@@ -6,7 +6,8 @@
 //! 3. Peers on lost or leaving stores are replaced.
 //! 4. A region splits at the borders of rules.
 //! 5. Missing voters are added, and surplus peers are removed.
-//! 6. Replicas move to the stores that their rule wants, and away from nearly full stores.
+//! 6. Replicas move to the stores that their rule wants, and away from nearly full stores. A full store drops a
+//!    replica that has missed deletes.
 //! 7. Replicas in the same location move apart.
 //! 8. A leader moves away from a store that is damaged, evicted or slow, or that its rule does not want.
 //! 9. Small regions merge.

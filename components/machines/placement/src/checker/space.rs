@@ -1,17 +1,27 @@
-//! A nearly full store sheds replicas (B5).
+//! A nearly full store sheds replicas to other stores, or drops those that have missed deletes (B5).
+
+use types::Peer;
 
 use super::{PeerIds, Verdict};
 use crate::checker::obstacle::Obstacle;
 use crate::operator::Priority;
+use crate::operator::members::Members;
 use crate::plan::candidates::{Context, Unfit};
 use crate::table::{RegionReport, StoreState};
 
+/// A snapshot over an old replica needs so many times its size: the store compacts it before it frees anything.
+const REPLACEMENT_FACTOR: u64 = 2;
+
 /// Looks at a region whose members are as they should be. It is fine as it is while no store has enough free space.
 pub(super) fn check(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_>) -> Verdict {
+    shed(context, region, ids).or_else(|| drop_stale(context, region))
+}
+
+fn shed(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_>) -> Verdict {
     for peer in region.voters() {
         let Some(from) = context.cluster.store(peer.store_id).filter(|on| context.is_shedding(on)) else { continue };
         // The peer on the full store may be behind, because its store refuses entries.
-        if !region.voters().all(|other| other.id == peer.id || context.is_healthy(region, other)) {
+        if !are_others_healthy(context, region, peer) {
             continue;
         }
         let rule = context.rule(region);
@@ -27,4 +37,28 @@ pub(super) fn check(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_
         }
     }
     Verdict::Fine
+}
+
+/// For example, one of three stores was full first, and got no further entries. Half of the keys are deleted now. That
+/// store still has all of them, and so no space for the snapshot that would replace them. It drops its replica, and
+/// gets a new one like any store with free space.
+fn drop_stale(context: Context<'_>, region: &RegionReport) -> Verdict {
+    let lacks_space = |store: &StoreState| {
+        let available = store.load.map_or(0, |load| load.available_bytes);
+        context.may_drop_stale(store) && available <= REPLACEMENT_FACTOR * region.bytes()
+    };
+    let is_stale = |peer: &Peer| {
+        region.is_pending(peer.id)
+            && region.down_seconds(peer.id).is_none()
+            && context.cluster.store(peer.store_id).is_some_and(lacks_space)
+            && are_others_healthy(context, region, *peer)
+            && Members::of(&region.descriptor).has_quorum(|other| other.id != peer.id)
+            && !region.stores().any(|store| store != peer.store_id && context.policy.damaged.contains(&store))
+    };
+    let drop = |peer| context.remove(region, peer, "drop-stale-replica", Priority::Medium);
+    region.voters().find(is_stale).map_or(Verdict::Fine, drop)
+}
+
+fn are_others_healthy(context: Context<'_>, region: &RegionReport, peer: Peer) -> bool {
+    region.voters().all(|other| other.id == peer.id || context.is_healthy(region, other))
 }

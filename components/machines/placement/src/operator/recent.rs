@@ -79,6 +79,11 @@ impl Recent {
         self.removed_bytes.get(&store).copied().unwrap_or_default()
     }
 
+    /// Whether a replica has left a store within so much time.
+    pub(crate) fn has_removal_within(&self, now: Instant, time: Duration, store: StoreId) -> bool {
+        self.removals.iter().rev().take_while(|(at, ..)| now.since(*at) < time).any(|(_, from, _)| *from == store)
+    }
+
     /// When the last operator ended that was to add a peer to a store.
     pub(crate) fn targeted(&self, store: StoreId) -> Option<Instant> {
         self.targeted.get(&store).copied()

@@ -1,12 +1,25 @@
-//! Free space: which stores take replicas, and which shed them (B5).
+//! Free space: which stores take replicas, and which shed or drop them (B5).
+
+use std::time::Duration;
+
+use types::StoreId;
 
 use crate::plan::candidates::Context;
-use crate::table::StoreState;
 use crate::table::store::YOUNG_STORE_REGIONS;
+use crate::table::{StoreLoad, StoreState};
 
 /// A shed replica goes to a store that stays so many percent below `low-space-ratio`. So that store does not shed it
 /// again.
 const SHEDDING_MARGIN_PERCENT: u64 = 10;
+
+/// From so many percent of a disk, stale data are more than errors of the regions' estimated sizes.
+const STALE_PERCENT: u64 = 10;
+
+/// For so long a store may need to compact what it has deleted. Its data do not count as stale before.
+const COMPACTED_WITHIN: Duration = Duration::from_secs(60);
+
+/// The pause after the drop of a stale replica. The store's next report may show that it has space again.
+const DROP_PAUSE: Duration = Duration::from_secs(10);
 
 impl Context<'_> {
     /// Whether the copies under way will leave a store low on space.
@@ -37,8 +50,29 @@ impl Context<'_> {
     /// old.
     pub(crate) fn takes_shed(&self, store: &StoreState, bytes: u64) -> bool {
         let used = store.used_bytes().saturating_add(self.controller.influence(store.id).adding_bytes + bytes);
+        self.leaves_margin(used, store.capacity_bytes())
+    }
+
+    fn leaves_margin(&self, used_bytes: u64, capacity_bytes: u64) -> bool {
         let most_percent = self.config.low_space_percent.saturating_sub(SHEDDING_MARGIN_PERCENT);
-        u128::from(used) * 100 <= u128::from(store.capacity_bytes()) * u128::from(most_percent)
+        u128::from(used_bytes) * 100 <= u128::from(capacity_bytes) * u128::from(most_percent)
+    }
+
+    /// Whether a store's files are far larger than its regions are at their leaders, and the store would take replicas
+    /// without that excess. A store that has missed deletes looks like this.
+    pub(crate) fn has_stale_data(&self, store: StoreId, load: &StoreLoad) -> bool {
+        let stale = load.data_bytes.saturating_sub(self.cluster.counts(store).bytes);
+        let used = load.capacity_bytes.saturating_sub(load.available_bytes);
+        u128::from(stale) * 100 > u128::from(load.capacity_bytes) * u128::from(STALE_PERCENT)
+            && self.leaves_margin(used.saturating_sub(stale), load.capacity_bytes)
+    }
+
+    /// Whether it is time for a store with stale data to drop one more replica.
+    pub(crate) fn may_drop_stale(&self, store: &StoreState) -> bool {
+        store.stale_since.is_some_and(|since| self.now.since(since) >= COMPACTED_WITHIN)
+            && store.is_connected(self.now)
+            && self.controller.influence(store.id).removing == 0
+            && !self.controller.recent().has_removal_within(self.now, DROP_PAUSE, store.id)
     }
 }
 

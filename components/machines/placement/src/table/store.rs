@@ -34,6 +34,8 @@ pub struct StoreLoad {
     pub capacity_bytes: u64,
     /// Free on its disk, in bytes.
     pub available_bytes: u64,
+    /// The size of its own files, in bytes.
+    pub data_bytes: u64,
     /// How many regions have a peer on it, by its own count.
     pub region_count: u64,
     /// Snapshots that it sends.
@@ -63,6 +65,8 @@ pub struct StoreState {
     pub heard: Instant,
     /// Its newest load; `None` before its first heartbeat.
     pub load: Option<StoreLoad>,
+    /// Since when much of its disk has been taken by data that its regions no longer have (B5).
+    pub(crate) stale_since: Option<Instant>,
     pub(crate) location: Location,
     is_exclusive: bool,
 }
@@ -71,7 +75,8 @@ impl StoreState {
     /// A store that has not reported, with its location by the labels that `levels` names.
     pub(crate) fn new(id: StoreId, labels: BTreeMap<String, String>, levels: &[String], heard: Instant) -> Self {
         let location = Location::of(levels, &labels);
-        let store = Self { id, labels, is_leaving: false, heard, load: None, location, is_exclusive: false };
+        let store =
+            Self { id, labels, is_leaving: false, heard, load: None, stale_since: None, location, is_exclusive: false };
         let is_exclusive = store.exclusive_labels().next().is_some();
         Self { is_exclusive, ..store }
     }
