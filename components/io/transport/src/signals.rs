@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use lease::{
     Denial, Life, LivenessHeartbeat, LivenessResponse, MAX_NAMED_STORES, MAX_QUESTIONS, Position, PromiseNumber,
-    Question, Reach, Readiness, SignalKind,
+    Question, Reach, Readiness, Room, SignalKind,
 };
 use proto::transport as wire;
 use types::Uptime;
@@ -21,6 +21,7 @@ pub(crate) fn put(batch: &mut wire::Batch, signal: SignalKind) {
             reach,
             synced_to,
             window_bytes,
+            room,
         }) => {
             let encode = |Question { region, term, asker, wants_heartbeat }| wire::Question {
                 region_id: region.0,
@@ -43,6 +44,7 @@ pub(crate) fn put(batch: &mut wire::Batch, signal: SignalKind) {
                 lacks_coordinator,
                 synced_to,
                 window_bytes,
+                room: room.map(encode_room),
             });
         }
         SignalKind::Response(LivenessResponse { life, sent, number, lasts, denials, readiness, is_slow }) => {
@@ -86,6 +88,14 @@ pub(crate) fn decode_position(position: wire::Position) -> Position {
     }
 }
 
+fn encode_room(Room { for_writes, for_ends, idle_below, largest, is_full }: Room) -> wire::Room {
+    wire::Room { for_writes, for_ends, idle_below, largest, is_full }
+}
+
+fn decode_room(wire::Room { for_writes, for_ends, idle_below, largest, is_full }: wire::Room) -> Room {
+    Room { for_writes, for_ends, idle_below, largest, is_full }
+}
+
 fn decode_heartbeat(beat: wire::Beat) -> Option<SignalKind> {
     let wire::Beat {
         life,
@@ -98,6 +108,7 @@ fn decode_heartbeat(beat: wire::Beat) -> Option<SignalKind> {
         lacks_coordinator,
         synced_to,
         window_bytes,
+        room,
     } = beat;
     let stores = |ids: Vec<u64>| (ids.len() <= MAX_NAMED_STORES).then(|| ids.into_iter().map(Into::into).collect());
     let reach = Reach { silent: stores(silent)?, lacks_coordinator, cut_off: stores(cut_off)? };
@@ -117,6 +128,7 @@ fn decode_heartbeat(beat: wire::Beat) -> Option<SignalKind> {
         reach,
         synced_to,
         window_bytes,
+        room: room.map(decode_room),
     }))
 }
 
@@ -174,6 +186,13 @@ mod tests {
                 needs_you: rng.one_in(2),
                 synced_to: rng.next_u64(),
                 window_bytes: rng.next_u64(),
+                room: rng.one_in(2).then(|| Room {
+                    for_writes: rng.next_u64(),
+                    for_ends: rng.next_u64(),
+                    idle_below: rng.next_u64(),
+                    largest: rng.next_u64(),
+                    is_full: rng.one_in(2),
+                }),
                 questions,
             }),
             SignalKind::Response(LivenessResponse {

@@ -29,6 +29,7 @@ fn heartbeat(sent: u64) -> Signal {
         questions: Vec::new(),
         synced_to: 0,
         window_bytes: 0,
+        room: None,
     };
     Signal { from: 1.into(), to: 2.into(), kind: SignalKind::Heartbeat(heartbeat) }
 }

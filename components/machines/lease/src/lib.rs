@@ -13,12 +13,12 @@
 //!   the promise does, even if both clocks are wrong by a tenth.
 //! - Y promises nothing to a store that does not hear Y (P9).
 //!
-//! The heartbeats carry two further facts about their sender. Its [`Position`] shows a disk that has gone back (H3),
-//! and its window bounds the catch-ups to it ([`Windows`], H8).
+//! The heartbeats carry three further facts about their sender. Its [`Position`] shows a disk that has gone back (H3),
+//! its window bounds the catch-ups to it ([`Windows`], H8), and its [`Room`] bounds the writes to it (D18).
 //!
 //! This crate must never read a clock or send a message. The store hands in ticks, the time and the messages.
 //!
-//! Reading order: `promise`, `reach`, `signal`, `neighbours`, `clocks`, `position`, `window`.
+//! Reading order: `promise`, `reach`, `signal`, `neighbours`, `clocks`, `position`, `window`, `room`.
 //! `tests/exhaustive.rs` tries all short schedules.
 
 mod clocks;
@@ -26,6 +26,7 @@ mod neighbours;
 mod position;
 mod promise;
 mod reach;
+mod room;
 mod signal;
 mod window;
 
@@ -34,5 +35,6 @@ pub use neighbours::{Neighbours, Presence, Timing};
 pub use position::{Position, Positions};
 pub use promise::{Life, Promise, PromiseNumber, Support};
 pub use reach::{MAX_NAMED_STORES, Reach};
+pub use room::{Accounts, BOOKED_PER_BYTE, FileBooking, LockedAccounts, Room, Shortage};
 pub use signal::{Denial, LivenessHeartbeat, LivenessResponse, MAX_QUESTIONS, Question, Readiness, Signal, SignalKind};
 pub use window::{SendPermit, Urgency, Windows};

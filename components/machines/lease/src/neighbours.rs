@@ -10,6 +10,7 @@ use types::{RegionId, StoreId, Uptime, planted};
 
 use crate::promise::{Life, Promise, PromiseNumber, Support};
 use crate::reach::Reach;
+use crate::room::Accounts;
 use crate::signal::{LivenessHeartbeat, LivenessResponse, MAX_QUESTIONS, Question};
 use crate::window::Windows;
 
@@ -105,6 +106,7 @@ pub struct Neighbours {
     /// The ticks of the store's last two writes of the log, and the age of the process at the last one.
     log_writes: Mutex<([u32; 2], u64)>,
     windows: Arc<Windows>,
+    accounts: Arc<Accounts>,
 }
 
 impl Neighbours {
@@ -123,6 +125,7 @@ impl Neighbours {
             reach: Mutex::default(),
             log_writes: Mutex::default(),
             windows: Arc::default(),
+            accounts: Arc::default(),
         }
     }
 
@@ -130,6 +133,12 @@ impl Neighbours {
     #[must_use]
     pub fn asking_at_most(self, questions: usize) -> Self {
         Self { most_questions: questions.min(MAX_QUESTIONS), ..self }
+    }
+
+    /// The accounts of space on the disks of this store and of its neighbours (D18).
+    #[inline]
+    pub fn accounts(&self) -> &Arc<Accounts> {
+        &self.accounts
     }
 
     /// This process.
@@ -227,6 +236,7 @@ impl Neighbours {
                 reach: self.reach(),
                 synced_to: 0,
                 window_bytes: 0,
+                room: None,
             };
             if needs_you || neighbour.needs_us {
                 heartbeats.push((*store, heartbeat));
@@ -247,6 +257,7 @@ impl Neighbours {
     /// readiness.
     pub fn on_heartbeat(&self, from: StoreId, heartbeat: &LivenessHeartbeat) -> Option<LivenessResponse> {
         self.windows.set_bytes(from, heartbeat.window_bytes);
+        self.accounts.set_share(from, heartbeat.room);
         let mut stores = self.stores.lock();
         let neighbour = stores.entry(from).or_default();
         (neighbour.heard_for, neighbour.needs_us) = (self.timing.promise_ticks() / 2 + 1, heartbeat.needs_you);

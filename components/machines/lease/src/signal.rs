@@ -6,6 +6,7 @@ use types::{PeerId, RegionId, StoreId, Term, Uptime};
 
 use crate::promise::{Life, PromiseNumber};
 use crate::reach::Reach;
+use crate::room::Room;
 
 /// Most questions in one heartbeat, and so most denials in one response. A peer whose question does not fit asks again.
 pub const MAX_QUESTIONS: usize = 2048;
@@ -49,6 +50,9 @@ pub struct LivenessHeartbeat {
     pub synced_to: u64,
     /// How many bytes of catch-ups the receiver may have on their way to the sender (H8). Zero from an earlier release.
     pub window_bytes: u64,
+    /// The receiver's share of the room on the sender's disk (D18). `None` while the room is ample, and from an earlier
+    /// release.
+    pub room: Option<Room>,
 }
 
 /// The answer to a [`LivenessHeartbeat`].

@@ -25,6 +25,7 @@ fn witness(heard: &[(u64, u64, u64)]) -> Positions {
             reach: Reach::default(),
             synced_to,
             window_bytes: 0,
+            room: None,
         };
         witness.note(STORE, &heartbeat, at(second));
     }

@@ -120,6 +120,26 @@ pub struct Beat {
     /// How many bytes of catch-ups the receiver may have on their way to the sender (H8).
     #[prost(uint64, tag = "10")]
     pub window_bytes: u64,
+    /// Absent while the sender's room is ample.
+    #[prost(message, optional, tag = "11")]
+    pub room: ::core::option::Option<Room>,
+}
+/// The bytes that the receiver's leaders may book on the sender's disk until the next liveness heartbeat (D18).
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Room {
+    /// For all bookings together, and the same for writes that end begun work.
+    #[prost(uint64, tag = "1")]
+    pub for_writes: u64,
+    #[prost(uint64, tag = "2")]
+    pub for_ends: u64,
+    /// While less than `idle_below` is booked, one more booking of up to `largest` passes, and any end of work.
+    #[prost(uint64, tag = "3")]
+    pub idle_below: u64,
+    #[prost(uint64, tag = "4")]
+    pub largest: u64,
+    /// Whether the sender's disk counts as full.
+    #[prost(bool, tag = "5")]
+    pub is_full: bool,
 }
 /// The response to a liveness heartbeat, with the heartbeat's life and time.
 #[derive(Clone, PartialEq, ::prost::Message)]
