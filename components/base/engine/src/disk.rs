@@ -164,24 +164,15 @@ impl Reserve {
         }
     }
 
-    /// How many of the `free` bytes a member may fill with entries that it has missed. It must not
-    /// [spend](DiskUsage::Spent) the usual bytes, and must leave the whole backlog of compactions free beside them.
-    pub fn for_entries(&self, capacity: u64, free: u64, compaction_bytes: u64) -> u64 {
-        free.saturating_sub(spent_below(self.of(capacity))).saturating_sub(compaction_bytes)
-    }
-
     /// How many of the usual bytes are [real bytes](Disk::reserve): what the start of a store takes.
     pub fn real(&self, capacity: u64) -> u64 {
         self.of(capacity) / 4
     }
 
-    /// The bytes that a running store can write on a disk of this size that has just become
-    /// [spent](DiskUsage::Spent), but not more than this disk has left. Without a reserve there is no limit.
-    pub fn headroom(&self, space: DiskSpace) -> u64 {
-        match self.of(space.capacity) {
-            0 => u64::MAX,
-            usual => spent_below(usual).saturating_sub(self.real(space.capacity)).min(space.available),
-        }
+    /// How many of the usual bytes a running store can still write when its disk has just become
+    /// [spent](DiskUsage::Spent). Only work that ends other work may take them.
+    pub fn for_ends(&self, capacity: u64) -> u64 {
+        spent_below(self.of(capacity)).saturating_sub(self.real(capacity))
     }
 }
 
@@ -246,6 +237,7 @@ mod tests {
         assert_eq!(reserve.of(4 << 40), 2 << 30);
         assert_eq!(reserve.of(u64::MAX), 2 << 30);
         assert_eq!(reserve.real(240 << 20), 6 << 20);
+        assert_eq!(reserve.for_ends(240 << 20), 3 << 20);
         assert_eq!(Reserve::NONE.of(4 << 40), 0);
     }
 
@@ -254,20 +246,6 @@ mod tests {
         let kept_back = |backlog| Reserve::default().with_backlog(4_000, backlog);
         assert_eq!([0, 100, 101, 760, u64::MAX].map(kept_back), [400, 400, 401, 1_060, u64::MAX]);
         assert_eq!(Reserve::NONE.with_backlog(4_000, 760), 0);
-    }
-
-    #[test]
-    fn missed_entries_leave_the_whole_backlog_free() {
-        let for_entries = |free, backlog| Reserve::default().for_entries(4_000, free, backlog);
-        assert_eq!([1_000, 400, 150, 0].map(|free| for_entries(free, 0)), [850, 250, 0, 0]);
-        assert_eq!([1_060, 910].map(|free| for_entries(free, 760)), [150, 0]);
-    }
-
-    #[test]
-    fn the_headroom_lies_between_a_spent_disk_and_its_real_reserve() {
-        let space = |available| DiskSpace { capacity: 8_000, available };
-        assert_eq!([5_000, 100, 7].map(|available| Reserve::default().headroom(space(available))), [100, 100, 7]);
-        assert_eq!(Reserve::NONE.headroom(space(7)), u64::MAX);
     }
 
     #[test]

@@ -18,15 +18,17 @@ pub struct RequestHeader {
     pub epoch: RegionEpoch,
 }
 
-/// What a write means for a full disk (D18, T8). The log does not keep this mark.
+/// What a write means for a full disk (D18, T8). The log does not keep this mark. A write without a put counts as
+/// `Ends`, and each write may have to wait for the flush of earlier ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Growth {
-    /// The write is refused if it puts a key.
+    /// The write is refused on a full disk.
     #[default]
     Grows,
-    /// The write is a step towards a delete. It passes until a needed member has used half of its reserve.
+    /// The write is a step towards a delete. It passes until a needed member has used five eighths of its reserve.
     Frees,
-    /// The write ends work that has begun, and that work bounds the number of such writes. It always passes.
+    /// The write ends work that has begun, and that work bounds the number of such writes. It is never refused for
+    /// space.
     Ends,
 }
 

@@ -53,8 +53,6 @@ struct State {
     lag: Duration,
     waiting: VecDeque<Pass>,
     running: usize,
-    /// Running passes whose deletes wait for the next tick (D18). Apply checks each key's end again.
-    throttled: Vec<(Pass, RequestHeader, DueKeys)>,
 }
 
 /// A pass over the ends of one region.
@@ -94,8 +92,6 @@ impl Passes {
             return;
         }
         self.expiry.tick();
-        let throttled = std::mem::take(&mut self.state.lock().throttled);
-        throttled.into_iter().for_each(|(pass, header, due)| self.delete(pass, header, due));
         if self.expiry.switch.take_news() {
             self.run_later(|passes| passes.expiry.switch.note().unwrap_or_else(|error| passes.report(&error)));
         }
@@ -175,14 +171,6 @@ impl Passes {
         }
         if due.is_empty() {
             return self.run_later(|passes| passes.step(pass));
-        }
-        self.delete(pass, header, due);
-    }
-
-    fn delete(&self, pass: Pass, header: RequestHeader, mut due: DueKeys) {
-        let is_admitted = due.admit(&self.env);
-        if !is_admitted {
-            return self.state.lock().throttled.push((pass, header, due));
         }
         let this = self.this.clone();
         let go_on = move |result: WriteResult| match this.upgrade() {

@@ -1,5 +1,5 @@
-//! Upkeep: forces flushes, and deletes the log entries that the flush watermark has passed (D3, D5). On a full disk,
-//! entries are deleted sooner.
+//! Upkeep: forces flushes, and deletes the log entries that the flush watermark has passed (D3, D5). A flush also ends the
+//! bookings of the writes that it has made durable, so a write that waits for room forces one (D18).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,6 +47,9 @@ impl Upkeep {
     pub(crate) fn run(&mut self) -> Result<(), StoreError> {
         let now = self.env.clock.now();
         self.count_queues();
+        // In this order: a write that is booked by now is either among the unwritten bytes, or in the engines.
+        let booked = self.disk.accounts().open_bytes();
+        let unwritten = self.router.unwritten_bytes();
         self.disk.begin_pass();
         self.disk.share_log();
         let is_short = self.disk.status().is_full;
@@ -56,11 +59,12 @@ impl Upkeep {
         self.disk.garbage.note(self.env.engines.state.blob_garbage(), now);
         self.snapshots.expire(now);
         self.reads.expire_exports(now);
-        if self.must_flush(now) {
-            self.flush()?;
-        }
+        let unflushed = self.flush_if_due(now)?;
         self.delete_passed(now)?;
-        Ok(self.env.engines.log.tidy()?)
+        self.env.engines.log.tidy()?;
+        planted!("booking-ends-at-apply", unflushed = 0);
+        self.disk.accounts().end_bookings(booked.saturating_sub(unflushed + unwritten));
+        Ok(())
     }
 
     /// Makes everything that is applied durable, and deletes what it allows to be deleted.
@@ -70,7 +74,8 @@ impl Upkeep {
         self.delete_passed(now)
     }
 
-    fn must_flush(&mut self, now: Instant) -> bool {
+    /// Returns the bytes of the log that are still behind the watermark.
+    fn flush_if_due(&mut self, now: Instant) -> Result<u64, StoreError> {
         let (rounds, since) = self.watermark.lag();
         let age = since.map(|since| now.since(since));
         let max_bytes = self.env.config.max_unflushed_log_bytes;
@@ -81,12 +86,18 @@ impl Upkeep {
         metrics.flush_lag_bytes.set(if rounds > 0 { log_bytes as i64 } else { 0 });
         metrics.flush_lag.set(age.unwrap_or_default().as_secs_f64());
         let max_age = self.env.config.max_unflushed_age;
-        let (max_age, max_bytes) = match self.disk.status().is_full {
-            // A flush needs space before it frees the log, so it must come while that space is there (D18).
-            true => (max_age.min(MAX_AGE_ON_FULL_DISK), max_bytes.min(self.env.deletes.max_request_bytes() / 2)),
-            false => (max_age, max_bytes),
-        };
-        rounds > 0 && (log_bytes > max_bytes || age.is_some_and(|age| age > max_age))
+        let max_age = if self.disk.status().is_full { max_age.min(MAX_AGE_ON_FULL_DISK) } else { max_age };
+        let is_pressed = self.disk.accounts().take_pressure() && !planted!("booking-ends-at-apply");
+        if rounds == 0 {
+            return Ok(0);
+        }
+        if !is_pressed && log_bytes <= max_bytes && age.is_none_or(|age| age <= max_age) {
+            return Ok(log_bytes);
+        }
+        self.flush()?;
+        // Before the bookings end: from now on the new tables count in the measured space.
+        self.disk.refresh();
+        Ok(0)
     }
 
     fn flush(&mut self) -> Result<(), StoreError> {

@@ -2,9 +2,9 @@
 
 use engine::{Disk, Reserve};
 use store::{Stepper, StoreConfig, StoreState};
-use types::{ColumnFamily, CommandOutput, KeyRange, RequestError, StoreId, WriteResult};
+use types::{ColumnFamily, CommandOutput, Instant, KeyRange, RequestError, StoreId, WriteResult};
 
-use crate::support::{Cluster, SECOND};
+use crate::support::{Answer, Cluster, SECOND};
 
 /// A disk that some hundred values fill.
 const CAPACITY: u64 = 1 << 20;
@@ -104,15 +104,64 @@ fn a_full_store_refuses_what_grows_and_takes_deletes() {
     all_run(&cluster);
 }
 
+/// Sends deletes that together have more bytes than a full disk has left.
+fn send_deletes(cluster: &mut Cluster, deadline: Option<Instant>) -> Vec<Answer<WriteResult>> {
+    let send = |number| {
+        let key = format!("key{number:05}{}", "k".repeat(4_000));
+        let delete = apply::build::delete(ColumnFamily::Default, key.clone());
+        let answer = cluster.write_by(0, &key, apply::build::batch(vec![delete]), deadline);
+        cluster.settle();
+        answer
+    };
+    (0..40).map(send).collect()
+}
+
+fn answered(answers: &[Answer<WriteResult>]) -> Vec<WriteResult> {
+    answers.iter().filter_map(|answer| answer.lock().unwrap().clone()).collect()
+}
+
+#[test]
+fn deletes_in_a_row_wait_for_the_flushes_of_a_full_disk() {
+    // The leader's own disk, and that of a follower which the quorum needs.
+    for small in [0, 1] {
+        let mut cluster = cluster(2, &[small]);
+        cluster.network.carry_liveness(None);
+        fill(&mut cluster);
+        pass(&mut cluster, 2);
+        let answers = send_deletes(&mut cluster, None);
+        assert!((1..10).contains(&answered(&answers).len()), "{:?}", answered(&answers));
+        pass(&mut cluster, 6);
+        let (done, refused): (Vec<_>, Vec<_>) = answered(&answers).into_iter().partition(Result::is_ok);
+        assert!(done.len() > 5 && done.len() + refused.len() == answers.len(), "{done:?}, {refused:?}");
+        assert!(refused.iter().all(|error| matches!(error, Err(RequestError::ServerIsBusy { .. }))), "{refused:?}");
+        all_run(&cluster);
+    }
+}
+
+#[test]
+fn a_write_that_waits_for_room_is_answered_before_its_deadline() {
+    let mut cluster = cluster(1, &[0]);
+    fill(&mut cluster);
+    let deadline = cluster.handle(0).now() + SECOND;
+    let answers = send_deletes(&mut cluster, Some(deadline));
+    cluster.tick_until("all answers", |_| answered(&answers).len() == answers.len());
+    assert!(cluster.handle(0).now() < deadline);
+    assert!(matches!(answered(&answers).last(), Some(Err(RequestError::ServerIsBusy { .. }))));
+}
+
 #[test]
 fn a_compaction_on_request_leaves_the_last_bytes_of_a_disk() {
     let mut cluster = cluster(1, &[0]);
     assert_eq!(cluster.handle(0).compact(&KeyRange::all()), Ok(()));
     fill(&mut cluster);
-    let disk = &cluster.nodes[0].disk;
-    disk.set_capacity(disk.used_bytes() + disk.reserved() + (40 << 10));
-    run_upkeep(&mut cluster);
-    assert!(cluster.handle(0).compact(&KeyRange::all()).unwrap_err().contains("too full"));
+    let mut compact_with = |free: u64| {
+        let disk = &cluster.nodes[0].disk;
+        disk.set_capacity(disk.used_bytes() + disk.reserved() + free);
+        run_upkeep(&mut cluster);
+        cluster.handle(0).compact(&KeyRange::all())
+    };
+    assert_eq!(compact_with(40 << 10), Ok(()), "it goes by pieces");
+    assert!(compact_with(2 << 10).unwrap_err().contains("too full"));
     cluster.nodes[0].disk.set_capacity(8 * CAPACITY);
     run_upkeep(&mut cluster);
     assert_eq!(cluster.handle(0).compact(&KeyRange::all()), Ok(()));
@@ -201,8 +250,11 @@ fn a_follower_takes_only_what_fits_of_the_entries_that_it_has_missed() {
 #[test]
 fn a_follower_with_free_space_takes_entries_as_fast_as_it_writes_them() {
     let mut cluster = cluster(3, &[2]);
-    // No upkeep runs meanwhile, and the follower is always some entries behind.
+    // The follower is always some entries behind. Between two flushes it may take an eighth of its room.
     for round in 0..20 {
+        if round % 4 == 0 {
+            run_upkeep(&mut cluster);
+        }
         cluster.stalled.insert(2);
         for number in 0..3 {
             cluster.put(0, &format!("key{round:02}{number}"), &"v".repeat(4 << 10));
@@ -261,10 +313,12 @@ fn a_member_that_waits_for_a_snapshot_does_not_stand_in_for_a_full_one() {
         let disk = &cluster.nodes[at].disk;
         disk.set_capacity(disk.used_bytes() + free);
     }
-    // A full store flushes soon, and so frees its log. Other files take that space too.
+    // Both stores flush soon, and so free their logs. Other files take that space too.
     pass(&mut cluster, 3);
-    let disk = &cluster.nodes[1].disk;
-    disk.set_capacity(disk.used_bytes() + disk.reserved() + (40 << 10));
+    for (at, free) in [(0, 240 << 10), (1, 40 << 10)] {
+        let disk = &cluster.nodes[at].disk;
+        disk.set_capacity(disk.used_bytes() + disk.reserved() + free);
+    }
     cluster.heal();
     pass(&mut cluster, 3);
     let error = put(&mut cluster, 100).unwrap_err();

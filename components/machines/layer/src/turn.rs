@@ -204,11 +204,11 @@ impl<'a> Turn<'a> {
         self.caller.max_gc_bytes()
     }
 
-    /// Asks whether such a batch may be written now, and counts it. Deletes take space before they free any, so the
-    /// store throttles them while a disk has very little left.
+    /// Asks whether such a batch may be written now. A store always agrees, because it lets each batch wait for room on
+    /// the disks by itself.
     ///
     /// # Errors
-    /// The time of the next attempt, for [`Step::Wait`](crate::Step::Wait).
+    /// The time of the next attempt, for a [`Step::Wait`](crate::Step::Wait).
     pub fn admit_gc(&self, bytes: u64) -> Result<(), Instant> {
         self.caller.admit_gc(bytes)
     }

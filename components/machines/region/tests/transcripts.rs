@@ -29,7 +29,7 @@
 //! - `keep M->N` and `deliver kept`: copies what is on its way from M to N now, and delivers the copies later.
 //! - `full M`, `spent M` and `ample M`: M's disk is full; the most of what was kept back is gone too; it has free space
 //!   again.
-//! - `space M BYTES`: M's store has space for so many bytes of each append, or for `all`.
+//! - `room M BYTES`: all bookings at M's store end, and it has room for so many bytes of entries.
 //! - `unreachable M N`: M's transport says that it cannot reach N.
 //! - `drop M->N`: loses what is on its way from M to N now. `cut M` and `heal M`: M can neither send nor receive.
 //! - `hold persist M`, `persist M [TIMES]`, `release persist M`: M's disk works on demand only. The same with `apply`,
@@ -41,8 +41,10 @@
 use std::collections::VecDeque;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use engine::DiskUsage;
+use lease::{Accounts, BOOKED_PER_BYTE, Room};
 use region::{Input, RangeInput, RegionConfig, RegionMessage, StoreInput};
 use types::{LogIndex, MemberChange, PeerId, RegionDescriptor, RequestHeader, StoreId, Term};
 
@@ -245,9 +247,12 @@ impl Script {
             }
             ["full", id] => cluster.round(number(id), vec![Input::Store(StoreInput::DiskUsage(DiskUsage::Full))]),
             ["spent", id] => cluster.round(number(id), vec![Input::Store(StoreInput::DiskUsage(DiskUsage::Spent))]),
-            ["space", id, bytes] => {
-                let bytes = (bytes != "all").then(|| number(bytes));
-                cluster.round(number(id), vec![Input::Store(StoreInput::EntrySpace { bytes })]);
+            ["room", id, bytes] => {
+                let bytes = number(bytes) * BOOKED_PER_BYTE;
+                let room = Room { for_writes: bytes, for_ends: bytes, idle_below: 1, largest: bytes, is_full: false };
+                let accounts = Arc::new(Accounts::default());
+                accounts.set_room(room, u64::from(u32::MAX));
+                cluster.member(number(id)).region.as_mut().expect("the member runs").book_in(accounts);
             }
             ["ample", id] => cluster.round(number(id), vec![Input::Store(StoreInput::DiskUsage(DiskUsage::Ample))]),
             ["crash", id] => cluster.crash(number(id), 0),

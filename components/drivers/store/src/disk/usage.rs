@@ -7,20 +7,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
 use engine::{Disk, DiskSpace, DiskUsage};
+use lease::{Accounts, BOOKED_PER_BYTE, Room};
 use parking_lot::Mutex;
 use slog::{Logger, info, warn};
-use snapshot::{Direction, TransferStatus};
+use types::{ColumnFamily, KeyRange, limits};
 
 use super::garbage::GarbageWatch;
+use super::room::{self, Measurement};
 use crate::env::Env;
 use crate::liveness::Liveness;
 
 /// What a byte of the log may come to on the disk: itself, and later the same in the state engine.
 const BYTES_PER_BYTE_LOGGED: u64 = 2;
 
-/// Entries take at most one in so many bytes of their space at a time. Their copies in both engines count as backlog
-/// too, and the state engine gets its copies later.
-const SHARE_OF_ENTRY_SPACE: u64 = 4 * BYTES_PER_BYTE_LOGGED;
+/// A batch of GC or expiry has one in so many bytes of the reserve's last part. Its booking then takes half of that part.
+const GC_BATCH_SHARE: u64 = 2 * BOOKED_PER_BYTE;
 
 /// After their compactions, the logs of all busy regions take at most one in so many bytes of the log engine's
 /// memtable. A flush writes these entries a second time (D5).
@@ -48,7 +49,7 @@ pub fn make_room(disk: &dyn Disk, logger: &Logger) {
 
 /// Watches the disk.
 pub(crate) struct DiskWatch {
-    env: Arc<Env>,
+    pub(super) env: Arc<Env>,
     liveness: Arc<Liveness>,
     /// What was found at the last check.
     found: AtomicU8,
@@ -56,8 +57,8 @@ pub(crate) struct DiskWatch {
     allowance: AtomicU64,
     /// About how much it still takes in data.
     free: AtomicU64,
-    /// Bytes of entries that may still come from leaders before this space is renewed.
-    for_entries: AtomicU64,
+    /// The bytes of the stored locks, up to those of one entry. They are measured only while the disk is full.
+    locks: AtomicU64,
     /// Bytes of log for each busy region.
     log_share: AtomicU64,
     last: Mutex<Last>,
@@ -67,8 +68,6 @@ pub(crate) struct DiskWatch {
 #[derive(Default)]
 struct Last {
     status: DiskStatus,
-    /// Bytes of entries for which the disk had space.
-    for_entries: u64,
     /// Whether the disk could not hold a reserve although it had free space: it is not asked again.
     has_no_reserve: bool,
 }
@@ -86,7 +85,6 @@ impl DiskWatch {
         let found = AtomicU8::new(DiskUsage::Ample as u8);
         let allowance = AtomicU64::new(0);
         let free = AtomicU64::new(u64::MAX);
-        let for_entries = AtomicU64::new(0);
         let log_share = AtomicU64::new(u64::MAX);
         let env = Arc::clone(env);
         let liveness = Arc::clone(liveness);
@@ -96,7 +94,7 @@ impl DiskWatch {
             found,
             allowance,
             free,
-            for_entries,
+            locks: AtomicU64::new(0),
             log_share,
             last: Mutex::default(),
             garbage: GarbageWatch::default(),
@@ -143,26 +141,21 @@ impl DiskWatch {
         }
     }
 
-    /// Bytes of entries that may still come from leaders.
-    pub(crate) fn for_entries(&self) -> u64 {
-        self.for_entries.load(Ordering::Acquire)
+    /// The accounts in which work books its space.
+    pub(crate) fn accounts(&self) -> &Arc<Accounts> {
+        self.liveness.neighbours().accounts()
     }
 
-    /// Counts bytes of entries that a follower has taken.
-    pub(crate) fn took_entries(&self, bytes: u64) {
-        spend(&self.for_entries, bytes);
-    }
-
-    /// Checks the disk, and renews the space for entries. On a full disk a check after a write does not renew it: the
-    /// state engine has not got those entries yet.
+    /// Checks the disk, and counts the stored locks too. A poller must not call this.
     pub(crate) fn begin_pass(&self) {
+        let measure = || self.env.engines.state.approximate_bytes_in(ColumnFamily::Lock, &KeyRange::all()).ok();
+        let locks = self.status().is_full.then(measure).flatten().unwrap_or(0);
+        self.locks.store(locks.min(limits::MAX_ENTRY_BYTES as u64), Ordering::Relaxed);
         self.refresh();
-        let last = self.last.lock();
-        self.for_entries.store(last.for_entries, Ordering::Release);
     }
 
     /// Checks the disk, and wakes all regions if they may now write more or less than before.
-    fn refresh(&self) {
+    pub(crate) fn refresh(&self) {
         let before = self.usage();
         self.measure();
         if self.usage() != before {
@@ -175,15 +168,16 @@ impl DiskWatch {
     /// Measures the free space and the engines' backlog of compactions, and adjusts the reserve.
     fn measure(&self) {
         let engines = &self.env.engines;
-        let reserve = &self.env.config.reserve;
+        let config = &self.env.config;
+        let reserve = config.reserve;
         // One thread at a time. Another thread skips the check and uses this thread's result.
         let Some(mut last) = self.last.try_lock() else { return };
         let Some(DiskSpace { capacity, available }) = engines.disk.space() else {
-            (last.status, last.for_entries) = (DiskStatus::default(), u64::MAX);
+            last.status = DiskStatus::default();
             self.allowance.store(u64::MAX, Ordering::Release);
             self.free.store(u64::MAX, Ordering::Release);
-            self.env.deletes.set_headroom(u64::MAX);
-            self.env.deletes.set_max_request_bytes(u64::MAX);
+            self.env.set_max_gc_bytes(u64::MAX);
+            self.accounts().set_room(Room::ENDLESS, 0);
             return self.enter(DiskUsage::Ample, last.status, 0);
         };
         // A compaction that has begun cannot be held back, so new data must leave its space free.
@@ -195,32 +189,23 @@ impl DiskWatch {
         // A running store cannot use the bytes for its next start, so they count like data.
         let free = available.saturating_add(reserved).saturating_sub(for_start);
         let usage = self.found().next(free, kept_back);
-        let headroom = reserve.headroom(DiskSpace { capacity, available });
-        let until_spent = reserve.for_entries(capacity, free, 0);
-        self.env.deletes.set_headroom(headroom);
-        // The other half of the headroom is for the memtables, and for the writes that always pass.
-        self.env.deletes.set_max_request_bytes(until_spent.saturating_add(headroom / 2) / BYTES_PER_BYTE_LOGGED);
-        // Not only when it is spent: flushes and compactions write the tombstones again, long after the log has them.
-        if usage != DiskUsage::Ample {
-            self.env.deletes.note_full_disk(self.env.clock.now());
-        }
+        let locks = self.locks.load(Ordering::Relaxed);
+        // The file for the next start may be larger or smaller than it should be.
+        let usable = free.saturating_sub(real).min(available);
+        let (room, gc_bytes) = match config.refuses_growth && kept_back > 0 {
+            true => (
+                Measurement { capacity, usable, backlog, locks, usage }.room(reserve),
+                reserve.for_ends(capacity).min(available) / GC_BATCH_SHARE,
+            ),
+            false => (Room::ENDLESS, u64::MAX),
+        };
+        self.accounts().set_room(room, config.region.max_entry_bytes);
+        self.env.set_max_gc_bytes(gc_bytes);
         let for_data = free.saturating_sub(kept_back);
         let is_full = usage != DiskUsage::Ample;
         last.status = DiskStatus { capacity, available: if is_full { 0 } else { for_data }, is_full };
-        last.for_entries = match self.env.config.refuses_growth && kept_back > 0 {
-            true => reserve.for_entries(capacity, free, backlog) / SHARE_OF_ENTRY_SPACE,
-            false => u64::MAX,
-        };
-        let allowance = if is_full {
-            self.for_entries.fetch_min(last.for_entries, Ordering::AcqRel);
-            // A full disk is checked as often as it takes to see that it gets fuller, and at once when it is spent: the
-            // space behind that border is for the memtables, and for the writes that always pass.
-            (reserve.of(capacity) / 16).min(if usage == DiskUsage::Full { until_spent } else { u64::MAX })
-        } else {
-            // The next check comes before this space is used up, so that it does not slow a follower that keeps up.
-            self.for_entries.store(last.for_entries, Ordering::Release);
-            (for_data / 2).min(last.for_entries)
-        };
+        // A full disk is checked as often as it takes to see that it gets fuller.
+        let allowance = if is_full { reserve.of(capacity) / 16 } else { for_data / 2 };
         self.allowance.store(allowance / BYTES_PER_BYTE_LOGGED, Ordering::Release);
         self.free.store(last.status.available.checked_ilog2().map_or(0, |power| 1 << power), Ordering::Release);
         self.enter(usage, last.status, backlog);
@@ -258,14 +243,18 @@ impl DiskWatch {
         }
     }
 
-    /// How many bytes a snapshot may have beside those that are on their way.
-    pub(crate) fn for_snapshot(&self, transfers: &[TransferStatus], replaces_data: bool) -> u64 {
+    /// The usual size of the reserve.
+    pub(super) fn reserve_bytes(&self) -> u64 {
+        self.env.config.reserve.of(self.status().capacity)
+    }
+
+    /// How many bytes an incoming snapshot may have, if so many bytes of other snapshots are yet to come. It makes the
+    /// data grow, so it takes nothing of the reserve.
+    pub(crate) fn for_incoming(&self, coming: u64, replaces_data: bool) -> u64 {
         let status = self.status();
         if status.capacity == 0 {
             return u64::MAX;
         }
-        let incoming = transfers.iter().filter(|transfer| transfer.direction == Direction::Incoming);
-        let coming: u64 = incoming.map(|transfer| transfer.bytes_total.saturating_sub(transfer.bytes_done)).sum();
         let left = status.available.saturating_sub(coming);
         if !replaces_data {
             return left;
@@ -274,18 +263,15 @@ impl DiskWatch {
         left.min(left.saturating_add(self.env.config.reserve.for_compactions(status.capacity)) / 2)
     }
 
-    /// Whether a file of so many bytes may be written for a while: what moves a region away from a full disk may take
-    /// half of what is kept back.
-    pub(crate) fn fits_temporary_file(&self, bytes: u64) -> bool {
-        let Some(DiskSpace { capacity, available }) = self.env.engines.disk.space() else { return true };
-        bytes.saturating_add(self.env.config.reserve.of(capacity) / 2) <= available
+    /// How many bytes all outgoing snapshots may have together, if so many bytes of them are on the disk now. They move
+    /// regions away from a full disk, so they may take a part of the reserve.
+    pub(crate) fn for_outgoing(&self, written: u64) -> u64 {
+        self.refresh();
+        room::for_lasting_files(self.accounts().room_for_files().saturating_add(written), self.reserve_bytes())
     }
 
-    /// Whether each step of a compaction of so many bytes fits. A step takes the first levels, or one piece of the
-    /// others. The reserve has room for several pieces.
-    pub(crate) fn fits_compaction(&self, bytes: u64) -> bool {
-        let DiskStatus { capacity, is_full, .. } = self.status();
-        let step = self.env.engines.state.compaction_bytes() + self.env.config.reserve.for_compactions(capacity);
-        !is_full || self.fits_temporary_file(bytes.min(step))
+    /// The size of an outgoing snapshot that fits until the disk is spent.
+    pub(crate) fn small_snapshot_bytes(&self) -> u64 {
+        room::small_file_bytes(self.reserve_bytes())
     }
 }

@@ -3,7 +3,6 @@
 //! Every other part holds the [`Env`]. It knows no region and no queue, and its open fields never change.
 
 pub mod carrier;
-mod delete_throttle;
 mod engines;
 pub mod ids;
 mod kind;
@@ -15,6 +14,7 @@ mod taps;
 mod watchers;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use engine::StoreIdent;
@@ -23,7 +23,7 @@ use parking_lot::RwLock;
 use region::{Answer, RegionMessage};
 use runtime::clock::Clock;
 use slog::{Logger, o};
-use types::{KeyGroups, LogIndex, RegionId};
+use types::{KeyGroups, LogIndex, RegionId, planted};
 
 use self::carrier::SnapshotCarrier;
 use self::ids::SplitIds;
@@ -32,7 +32,6 @@ use self::status::Status;
 use self::taps::Taps;
 use crate::config::StoreConfig;
 
-pub(crate) use self::delete_throttle::DeleteThrottle;
 pub use self::engines::Engines;
 pub use self::outside::{Outbox, RegionView, StoreEnv, StoreObserver};
 pub(crate) use self::panic::catch;
@@ -56,7 +55,8 @@ pub(crate) struct Env {
     pub(crate) watchers: Watchers,
     pub(crate) taps: Taps,
     pub(crate) sweeps: Arc<apply::Sweeps>,
-    pub(crate) deletes: DeleteThrottle,
+    /// A batch of GC or expiry ends at so many bytes of keys, so that it fits a disk that is spent (D18).
+    max_gc_bytes: AtomicU64,
     split_ids: RwLock<Option<Arc<dyn SplitIds>>>,
 }
 
@@ -89,7 +89,7 @@ impl Env {
             watchers: Watchers::new(),
             taps: Taps::default(),
             sweeps: Arc::default(),
-            deletes: DeleteThrottle::new(),
+            max_gc_bytes: AtomicU64::new(u64::MAX),
             split_ids,
         }
     }
@@ -110,6 +110,14 @@ impl Env {
             metrics::refused(&self.metrics, error);
         }
         answer.deliver();
+    }
+
+    pub(crate) fn max_gc_bytes(&self) -> u64 {
+        if planted!("deletes-in-large-batches") { u64::MAX } else { self.max_gc_bytes.load(Ordering::Relaxed) }
+    }
+
+    pub(crate) fn set_max_gc_bytes(&self, bytes: u64) {
+        self.max_gc_bytes.store(bytes.max(1), Ordering::Relaxed);
     }
 
     /// The source of ids for new regions and peers, if the store has one.

@@ -27,7 +27,7 @@ pub(crate) struct DueKeys {
 
 impl DueKeys {
     pub(crate) fn new(env: &Env, now_ms: u64) -> Self {
-        let max_bytes = MAX_BYTES.min(env.config.region.max_entry_bytes / 2).min(env.deletes.max_bytes());
+        let max_bytes = MAX_BYTES.min(env.config.region.max_entry_bytes / 2).min(env.max_gc_bytes());
         Self { now_ms, keys: Vec::new(), bytes: 0, max_bytes }
     }
 
@@ -43,16 +43,6 @@ impl DueKeys {
         fits
     }
 
-    /// Whether the keys may be deleted now (D18). The throttle then counts them.
-    #[must_use]
-    pub(crate) fn admit(&self, env: &Env) -> bool {
-        env.deletes.admit(self.bytes, env.clock.now()).is_ok()
-    }
-
-    pub(crate) fn len(&self) -> usize {
-        self.keys.len()
-    }
-
     pub(crate) fn is_empty(&self) -> bool {
         self.keys.is_empty()
     }
@@ -63,9 +53,8 @@ impl DueKeys {
         let (first, last) = due.iter().min().zip(due.iter().max()).expect("the caller has found a due key");
         let keys = KeyRange { start: first.clone(), end: successor(last) };
         let command = apply::build::expire(due, self.now_ms);
-        // A command without a put passes a full disk (D18).
         let proposal =
-            Proposal { header, command, keys, deadline: None, tenure: None, growth: Growth::Grows, responder };
+            Proposal { header, command, keys, deadline: None, tenure: None, growth: Growth::Ends, responder };
         router.ask(header.region_id, Input::Request(Request::Write(Box::new(proposal))));
     }
 }

@@ -1,6 +1,6 @@
 //! Compactions on request.
 
-use types::KeyRange;
+use types::{KeyRange, StoreId};
 
 use super::StoreHandle;
 
@@ -14,18 +14,21 @@ impl StoreHandle {
         if self.soundness().is_in_doubt() {
             return Err("a damaged store compacts nothing: see `raftyard ctl health`".to_owned());
         }
-        let bytes = state.approximate_bytes(range).map_err(|error| error.to_string())?;
-        if !self.parts.disk.fits_compaction(bytes) {
+        let errors = state.background_errors();
+        if !self.parts.disk.compact(range).map_err(|error| error.to_string())? {
             let refusal = "a compaction writes before it frees space, and the disk is too full for that: remove other \
-                           programs' files, enlarge the disk, or compact a smaller range";
+                           programs' files, or enlarge the disk";
             return Err(refusal.to_owned());
         }
-        let errors = state.background_errors();
-        state.compact(range);
         if state.background_errors() > errors {
             return Err("the compaction has failed: read the store's log, and check the space on its disk".to_owned());
         }
         Ok(())
+    }
+
+    /// Whether the disk of a store is full: of this store, or of one with which it shares a region.
+    pub fn is_disk_full_at(&self, store: StoreId) -> bool {
+        if store == self.ident().store { self.disk().is_full } else { self.parts.disk.accounts().is_full_at(store) }
     }
 
     /// A number that changes when a key is deleted in one of the regions of a range.

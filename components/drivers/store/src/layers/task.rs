@@ -6,7 +6,7 @@ mod replica;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::sync::{Arc, Weak};
 
-use apply::{Sweeps, build};
+use apply::build;
 use engine::StateRead;
 use layer::latches::{Claim, Granted, Ticket};
 use layer::slow::{Phase, RESOLUTION, Slow, Trace};
@@ -20,7 +20,7 @@ use super::sleeper::Sleeper;
 use super::tenure::TenureState;
 use super::work::Work;
 use super::{Admission, Layers};
-use crate::env::{DeleteThrottle, metrics};
+use crate::env::{Env, metrics};
 use crate::reads::AnswerRoom;
 use crate::regions::RequestKind;
 
@@ -335,18 +335,15 @@ impl Holding {
         }
         let Running { task, tenure, sleeper } = &mut self.running;
         task.trace.enter(Phase::Read, now);
-        let max_entry_bytes = layers.env.config.region.max_entry_bytes as usize;
         let slice = Slice {
             now,
             is_background: task.is_background,
             is_long,
             answer: &task.answer,
             sleeper,
-            max_entry_bytes,
             tenure,
             is_counted: &task.is_counted,
-            sweeps: &layers.env.sweeps,
-            deletes: &layers.env.deletes,
+            env: &layers.env,
         };
         let clock = &*layers.env.clock;
         let began = (!task.is_background && tenure.counters.effort.is_due()).then(|| clock.thread_time());
@@ -388,7 +385,7 @@ impl Holding {
             self.tell_layer(true);
             return self.go_on(layers, is_last);
         }
-        let growth = layers.env.deletes.growth_of(&batch);
+        let growth = batch.growth;
         let command = build::batch(batch.mutations.into_iter().map(operation).collect());
         let keys = match checked.and_then(|()| Ok(apply::check_command(&command)?)) {
             Ok(keys) => keys,
@@ -505,11 +502,9 @@ struct Slice<'a> {
     is_long: bool,
     answer: &'a AnswerSize,
     sleeper: &'a OnceCell<Arc<Sleeper>>,
-    max_entry_bytes: usize,
     tenure: &'a TenureState<Claiming>,
     is_counted: &'a Cell<bool>,
-    sweeps: &'a Sweeps,
-    deletes: &'a DeleteThrottle,
+    env: &'a Env,
 }
 
 impl Caller for Slice<'_> {
@@ -535,15 +530,11 @@ impl Caller for Slice<'_> {
     }
 
     fn max_entry_bytes(&self) -> usize {
-        self.max_entry_bytes
+        self.env.config.region.max_entry_bytes as usize
     }
 
     fn max_gc_bytes(&self) -> u64 {
-        self.deletes.max_bytes()
-    }
-
-    fn admit_gc(&self, bytes: u64) -> Result<(), Instant> {
-        self.deletes.admit(bytes, self.now)
+        self.env.max_gc_bytes()
     }
 
     fn may_keep(&self) -> bool {
@@ -551,7 +542,7 @@ impl Caller for Slice<'_> {
     }
 
     fn sweeps(&self) -> u64 {
-        self.sweeps.count(self.tenure.region().id)
+        self.env.sweeps.count(self.tenure.region().id)
     }
 
     fn count_part(&self, rows: &dyn Fn() -> KeyRange) {

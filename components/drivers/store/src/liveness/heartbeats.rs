@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use lease::{Denial, LivenessHeartbeat, Question, Signal, SignalKind};
+use lease::{Denial, LivenessHeartbeat, Presence, Question, Signal, SignalKind};
 use region::{Input, LeaseInput, Role};
 use slog::info;
 use types::planted;
@@ -41,6 +41,10 @@ impl Liveness {
             info!(env.logger, "the liveness of another store has changed";
                 "other_store" => store.0, "presence" => ?presence, "regions" => regions.len());
             self.ticks.wake(regions);
+            if presence == Presence::Silent {
+                // No write waits for the room of a store that has stopped (D18).
+                neighbours.accounts().set_share(store, None);
+            }
         }
         !is_stuck
     }
@@ -53,12 +57,13 @@ impl Liveness {
         let window_bytes = window_bytes(&self.env, needed.len());
         // A store of an earlier release tells no window. It probably has the same settings.
         self.neighbours.windows().set_default_bytes(window_bytes);
-        // After the windows: these stores send no entries.
+        let room = self.neighbours.accounts().share_among(needed.len());
+        // After the windows and the shares: these stores send no entries.
         needed.extend(self.watched.lock().iter().filter(|store| **store != from));
         let synced_to = self.env.engines.log.synced_to();
         // The clock is read before any heartbeat leaves (P3).
         for (to, heartbeat) in self.neighbours.heartbeats(only_slow, &needed, self.env.clock.uptime()) {
-            let heartbeat = LivenessHeartbeat { synced_to, window_bytes, ..heartbeat };
+            let heartbeat = LivenessHeartbeat { synced_to, window_bytes, room, ..heartbeat };
             let knows_liveness = self.env.outbox.signal(Signal { from, to, kind: SignalKind::Heartbeat(heartbeat) });
             self.neighbours.set_knows_liveness(to, knows_liveness);
         }

@@ -26,9 +26,7 @@ impl Deferred {
                 message.raft.get_msg_type() != MessageType::MsgAppend || message.raft.entries.is_empty()
             }
             Input::Completed(_, Completion::Persisted { .. } | Completion::Applied { .. })
-            | Input::Store(StoreInput::FreeDisk { .. } | StoreInput::EntrySpace { .. } | StoreInput::LogShare { .. }) => {
-                false
-            }
+            | Input::Store(StoreInput::FreeDisk { .. } | StoreInput::LogShare { .. }) => false,
             _ => true,
         };
     }

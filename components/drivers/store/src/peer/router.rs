@@ -149,6 +149,11 @@ impl Router {
         }
     }
 
+    /// The bytes of writes and entries that wait for one of the engines.
+    pub(crate) fn unwritten_bytes(&self) -> u64 {
+        self.unwritten.bytes()
+    }
+
     /// Each tick tells whether the log hangs for long.
     pub(crate) fn set_hangs(&self, hangs: bool) {
         self.hangs.store(hangs, Ordering::Relaxed);

@@ -34,6 +34,10 @@ impl Unwritten {
         Arc::new(Self { bytes: AtomicU64::new(0), bound: bound.max(1), gauge, refused, logger })
     }
 
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
     /// Counts new bytes, unless the bound is reached. The last ones may go beyond the bound. So the largest entry
     /// always fits, and small entries cannot keep a large one out.
     pub(super) fn admit(self: &Arc<Self>, bytes: u64) -> Option<Charge> {

@@ -37,6 +37,9 @@ const TIME_PER_FACTOR: Duration = Duration::from_millis(10);
 /// consider the poller stuck, and stop its heartbeats (P8).
 const MAX_ROUND_FACTOR: u128 = 64;
 
+/// A write that waits for room on a disk is refused so long before its deadline, so that the client hears of it (D18).
+const ANSWER_TIME: Duration = Duration::from_millis(300);
+
 /// One raft poller. It passes each effect to the part of the store that carries it out, so it holds most of these
 /// parts.
 pub(crate) struct RaftPoller {
@@ -163,7 +166,11 @@ impl RaftPoller {
             }
             RaftMessage::Charged(input, charge) => {
                 actor.add_charge(charge);
-                self.take_from_mailbox(actor, input)?;
+                self.take(actor, input)?;
+            }
+            RaftMessage::Input(Input::Tick) if actor.running().is_some_and(Region::has_unbooked_writes) => {
+                self.take(actor, Input::Tick)?;
+                self.take(actor, Input::Store(StoreInput::Deadlines { before: self.started + ANSWER_TIME }))?;
             }
             RaftMessage::Input(input) => {
                 // An unsafe recovery fences the keys that it takes from their old regions. The peer's range can change
@@ -172,7 +179,7 @@ impl RaftPoller {
                     Input::Completed(_, Completion::Applied { changes, .. }) => !changes.is_empty(),
                     other => matches!(other, Input::Inspect(_)),
                 };
-                self.take_from_mailbox(actor, input)?;
+                self.take(actor, input)?;
                 // Check this before the next input: a peer that has absorbed recovery-fenced keys by a merge must not
                 // serve them (U4).
                 let is_outdated = |region: &Region| {
@@ -214,29 +221,6 @@ impl RaftPoller {
 
     fn take(&mut self, actor: &mut RaftActor, input: Input) -> Result<(), StoreError> {
         Ok(actor.step(input, self.regions.table(), &mut self.effects)?)
-    }
-
-    /// Gives a region an input that may be an append. Before an append, the region learns whether the disk has space
-    /// for the entries. All regions share that space, and a single round may bring more entries than fit (D18).
-    fn take_from_mailbox(&mut self, actor: &mut RaftActor, input: Input) -> Result<(), StoreError> {
-        if matches!(&input, Input::Message(message) if message.is_disk_full) {
-            self.env.deletes.note_full_disk(self.env.clock.now());
-        }
-        let message = match &input {
-            Input::Message(message) if !message.raft.entries.is_empty() => message,
-            _ => return self.take(actor, input),
-        };
-        let needed: u64 = message.raft.entries.iter().map(|entry| entry.data.len() as u64).sum();
-        let bytes = Some(self.disk.for_entries()).filter(|space| *space < needed);
-        if actor.running().is_some_and(|region| region.entry_space() != bytes) {
-            self.take(actor, Input::Store(StoreInput::EntrySpace { bytes }))?;
-        }
-        let unstable = |actor: &RaftActor| actor.running().map_or(0, Region::unstable_bytes);
-        let before = unstable(actor);
-        self.take(actor, input)?;
-        // Count the bytes after the step, so that refused and duplicate entries use up none of the space.
-        self.disk.took_entries(unstable(actor).saturating_sub(before));
-        Ok(())
     }
 
     /// Ends a region's step. A resting peer goes on as soon as both engines have completed the writes of its last

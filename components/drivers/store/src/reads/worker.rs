@@ -175,10 +175,7 @@ impl PendingRead {
 
     /// Has due keys deleted, and then reads again under the same grant: the data only get newer (X3).
     fn expire(mut self, reads: &Reads, query: Query, grant: ReadGrant, due: &mut DueKeys) {
-        // A get costs no more than a client's delete of its key, so it passes the throttle too.
-        let is_one_key = self.expiries == 0 && due.len() == 1;
-        let is_admitted = self.expiries < MAX_EXPIRIES && (is_one_key || due.admit(&reads.env));
-        if !is_admitted {
+        if self.expiries >= MAX_EXPIRIES {
             return self.refuse_as_busy(reads.meter(), "the read has met many expired keys, which are being deleted");
         }
         self.expiries += 1;

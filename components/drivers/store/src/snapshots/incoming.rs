@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use region::{Input, RegionMessage};
-use snapshot::{Announced, Offer, Received, Reception, Receptions, Refusal, Transfer};
+use snapshot::{Announced, Direction, Offer, Received, Reception, Receptions, Refusal, Transfer};
 use types::{Instant, LogIndex, PeerId, RegionId, StoreId};
 
 use super::Snapshots;
@@ -34,7 +34,8 @@ impl Snapshots {
         manifest: Bytes,
         replaces_data: bool,
     ) -> Result<Reception, Refusal> {
-        let free_bytes = self.disk.for_snapshot(&self.transfers.list(), replaces_data);
+        let coming = self.bytes_in_flight(Direction::Incoming, |it| it.bytes_total.saturating_sub(it.bytes_done));
+        let free_bytes = self.disk.for_incoming(coming, replaces_data);
         let offer = Offer { announced, from_store, manifest, free_bytes };
         self.incoming.receptions.offer(&offer, self.env.clock.now()).map_err(|error| error.refusal())
     }

@@ -8,15 +8,18 @@
 mod discards;
 mod incoming;
 mod outgoing;
+mod space;
 mod worker;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use engine::HashTask;
+use parking_lot::Mutex;
 use region::{ApplySnapshot, DeclineSnapshot, SnapshotEffect};
-use snapshot::{RateLimiter, Receptions, SnapshotNumbers, TransferStatus, Transfers};
-use types::Generation;
+use snapshot::{Direction, RateLimiter, Receptions, SnapshotNumbers, TransferStatus, Transfers};
+use types::{Generation, RegionId};
 
 use self::discards::Discards;
 use self::incoming::Incoming;
@@ -47,6 +50,8 @@ pub(crate) struct Snapshots {
     outgoing: Outgoing,
     incoming: Incoming,
     discards: Discards,
+    /// The regions whose snapshots do not fit the disk, each with the size of parts that would.
+    oversized: Mutex<BTreeMap<RegionId, u64>>,
     /// Bounded by the number of regions, because each `RawNode` asks for one hash at a time.
     hashes: (Sender<HashJob>, Receiver<HashJob>),
 }
@@ -79,6 +84,7 @@ impl Snapshots {
             outgoing: Outgoing::new(limiter()),
             incoming: Incoming::new(receptions),
             discards: Discards::default(),
+            oversized: Mutex::default(),
             hashes: unbounded(),
         }
     }
@@ -103,5 +109,10 @@ impl Snapshots {
     /// The snapshots in flight, in the order in which they began.
     pub(crate) fn list(&self) -> Vec<TransferStatus> {
         self.transfers.list()
+    }
+
+    /// Adds up some bytes of the snapshots in one direction.
+    fn bytes_in_flight(&self, direction: Direction, bytes: impl Fn(&TransferStatus) -> u64) -> u64 {
+        self.list().iter().filter(|transfer| transfer.direction == direction).map(bytes).sum()
     }
 }

@@ -4,16 +4,15 @@ use std::sync::Arc;
 
 use apply::hash_region;
 use crossbeam_channel::Receiver;
+use lease::FileBooking;
 use region::{BuildSnapshot, BuiltSnapshot, Completion};
-use slog::{info, warn};
+use slog::{debug, info, warn};
 use snapshot::{BuildError, BuildStep, Builder, Direction, SnapshotSource, SourceError, Transfer};
 
+use super::space::NoSpace;
 use super::{HashJob, Snapshots};
 use crate::error::StoreError;
 use crate::repair::keys_of;
-
-/// Why a store builds no snapshot although it leads the region.
-const NO_SPACE: &str = "this store's disk has no space for it";
 
 /// Bytes that one step reads or writes, about.
 const STEP_BYTES: usize = 1 << 20;
@@ -23,6 +22,8 @@ struct Building {
     builder: Builder,
     transfer: Transfer,
     source: BuiltSnapshot,
+    /// The estimated size of the files, and their booking. `None` for a snapshot without files.
+    space: Option<(u64, FileBooking)>,
 }
 
 /// Builds one snapshot at a time, and hashes regions between two snapshots.
@@ -109,10 +110,16 @@ impl SnapshotWorker {
             }
         };
         // The records of the system region need no file on this disk (C1).
+        let mut space = None;
         if !request.must_be_tiny && !source.region.is_system() {
-            let bytes = env.engines.state.approximate_bytes(&source.region.range);
-            if bytes.is_ok_and(|bytes| !snapshots.disk.fits_temporary_file(bytes)) {
-                return self.give_up(&request, &NO_SPACE);
+            let bytes = env.engines.state.approximate_bytes(&source.region.range).unwrap_or(0);
+            match snapshots.book(request.region, bytes) {
+                Ok(booking) => space = Some((bytes, booking)),
+                Err(cause @ NoSpace::Booked) => {
+                    debug!(env.logger, "a snapshot waits"; "region_id" => request.region.0, "reason" => %cause);
+                    return self.report_failure(&request);
+                }
+                Err(cause) => return self.give_up(&request, &cause),
             }
         }
         let (descriptor, range_changes) = (source.region.clone(), source.range_changes.clone());
@@ -121,7 +128,7 @@ impl SnapshotWorker {
         let state = Arc::clone(&env.engines.state);
         let files = Arc::clone(&env.engines.files);
         let builder = Builder::new(state, files, key, source, env.config.snapshots.build);
-        self.building = Some(Building { request, builder, transfer, source: built });
+        self.building = Some(Building { request, builder, transfer, source: built, space });
     }
 
     fn build(&mut self, mut building: Building) {
@@ -132,18 +139,19 @@ impl SnapshotWorker {
             Ok(BuildStep::More) if building.request.must_be_tiny && building.builder.bytes_done() > 0 => {
                 self.give_up(&building.request, &"the receiver's disk is full");
             }
-            // Other writers may fill the disk meanwhile.
-            Ok(BuildStep::More)
-                if !building.source.descriptor.is_system() && !self.snapshots.disk.fits_temporary_file(0) =>
-            {
-                self.give_up(&building.request, &NO_SPACE);
-            }
             Ok(BuildStep::More) => {
+                let check = |(bytes, _): &(u64, _)| self.snapshots.check_space(building.request.region, *bytes).err();
+                if let Some(cause) = building.space.as_ref().and_then(check) {
+                    return self.give_up(&building.request, &cause);
+                }
                 building.transfer.progress(building.builder.bytes_done());
                 self.building = Some(building);
             }
             Ok(BuildStep::Built(snapshot)) => {
-                let Building { request, transfer, source, .. } = building;
+                let Building { request, transfer, source, space, .. } = building;
+                // Before the booking ends: from now on the files count in the measured space.
+                self.snapshots.disk.refresh();
+                drop(space);
                 transfer.count_bytes(snapshot.manifest().file_bytes());
                 info!(self.snapshots.env.logger, "snapshot built"; "region_id" => request.region.0,
                     "to_peer" => request.to.id.0, "index" => source.index.0, "bytes" => snapshot.manifest().file_bytes());
@@ -160,10 +168,14 @@ impl SnapshotWorker {
         }
     }
 
-    /// Tells raft, which asks again as long as its member needs one.
     fn give_up(&self, request: &BuildSnapshot, reason: &dyn std::fmt::Display) {
         warn!(self.snapshots.env.logger, "no snapshot is built"; "region_id" => request.region.0,
             "to_peer" => request.to.id.0, "reason" => %reason);
+        self.report_failure(request);
+    }
+
+    /// Tells raft, which asks again as long as its member needs a snapshot.
+    fn report_failure(&self, request: &BuildSnapshot) {
         if self.snapshots.outgoing.built(request, None) {
             self.tell(request, None);
         }

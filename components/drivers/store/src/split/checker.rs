@@ -26,6 +26,7 @@ use crate::peer::Router;
 use crate::regions::Regions;
 use crate::regions::flow::{Counters, Reader, RegionFlow, RegionSize};
 use crate::repair::Repair;
+use crate::snapshots::Snapshots;
 
 /// Passes after which a region is measured again while its size may still change.
 pub(super) const PASSES_BETWEEN_CHECKS: u64 = 60;
@@ -82,6 +83,7 @@ pub(crate) struct SplitChecker {
     router: Arc<Router>,
     repair: Arc<Repair>,
     layers: Arc<Layers>,
+    snapshots: Arc<Snapshots>,
     watches: BTreeMap<RegionId, Watch>,
     /// Where the next pass begins: behind the last region that was measured, so that each gets its turn.
     cursor: RegionId,
@@ -96,7 +98,7 @@ pub(crate) struct SplitChecker {
 
 impl SplitChecker {
     pub(crate) fn new(parts: &Arc<StoreParts>) -> Self {
-        let StoreParts { env, regions, router, repair, disk, layers, .. } = StoreParts::clone(parts);
+        let StoreParts { env, regions, router, repair, disk, layers, snapshots, .. } = StoreParts::clone(parts);
         let store = StoreHandle::new(Arc::clone(parts));
         Self {
             quiet: QuietRegions::new(store.clone(), &env, &regions),
@@ -107,6 +109,7 @@ impl SplitChecker {
             router,
             repair,
             layers,
+            snapshots,
             watches: BTreeMap::new(),
             cursor: RegionId::default(),
             pass: 0,
@@ -129,7 +132,8 @@ impl SplitChecker {
         let due =
             self.due.iter().take_while(|(pass, _)| *pass <= self.pass).take(measurements).map(|(_, region)| *region);
         let news = self.regions.flows().take_news(Reader::SplitChecker);
-        let regions = news.iter().copied().chain(due);
+        let oversized = self.snapshots.take_oversized();
+        let regions = news.iter().chain(oversized.keys()).copied().chain(due);
         let turn: BTreeSet<(bool, RegionId)> = regions.map(|region| (region <= self.cursor, region)).collect();
         let mut budget = Budget { measurements, cuts };
         for (_, region) in turn {
@@ -138,7 +142,7 @@ impl SplitChecker {
             }
             match self.regions.table().get(region) {
                 Some(view) if view.role == Role::Leader && !view.descriptor.is_system() => {
-                    let checked = self.check(&view.descriptor, now, &mut budget);
+                    let checked = self.check(&view.descriptor, oversized.get(&region).copied(), now, &mut budget);
                     self.repair.bear(Some(&view.descriptor.range), checked)?;
                     self.plan(region, now);
                 }
@@ -177,7 +181,14 @@ impl SplitChecker {
         self.due.extend(watch.due.map(|pass| (pass, region)));
     }
 
-    fn check(&mut self, region: &RegionDescriptor, now: Instant, budget: &mut Budget) -> engine::Result<()> {
+    /// `fitting_bytes` is the size of parts whose snapshots would fit the disk, if that of the region does not (D18).
+    fn check(
+        &mut self,
+        region: &RegionDescriptor,
+        fitting_bytes: Option<u64>,
+        now: Instant,
+        budget: &mut Budget,
+    ) -> engine::Result<()> {
         let counters = self.regions.flows().open(region.id);
         let config = &self.env.config.split;
         let flow = counters.flow();
@@ -205,6 +216,9 @@ impl SplitChecker {
         if counters.take_ended() {
             (watch.measured, watch.busy) = (None, 0);
         }
+        if fitting_bytes.is_some() {
+            watch.measured = None;
+        }
         let ids = self.env.split_ids();
         if watch.measured.is_none_or(|last| last.next(config, flow).is_some_and(|next| next <= pass))
             && budget.measurements > 0
@@ -217,7 +231,7 @@ impl SplitChecker {
                 .set_value_bytes(self.env.engines.state.approximate_bytes_in(ColumnFamily::Default, &region.range)?);
             let measured = StoreInput::Measured { bytes: size.bytes };
             self.router.force_send(region.id, Input::Store(measured));
-            let part_bytes = ids.as_ref().and_then(|_| config.part_bytes(size));
+            let part_bytes = ids.as_ref().and_then(|_| config.part_bytes(size).into_iter().chain(fitting_bytes).min());
             if part_bytes.is_some() && budget.cuts == 0 {
                 // Its turn comes with the next pass: as if it had not been measured.
                 return Ok(());

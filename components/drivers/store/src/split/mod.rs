@@ -3,7 +3,8 @@
 //! [`flow`] counts the reads and writes of each region. From time to time the checker visits the regions that the
 //! store leads:
 //! - If a region had enough writes since the last measurement, the checker asks the engine for its estimated size. A
-//!   region that is too large or has too many keys is split ([`size`]).
+//!   region that is too large or has too many keys is split ([`size`]). So is a region whose snapshot does not fit the
+//!   store's disk (D18).
 //! - A region with too many requests is split at a key that divides its recent requests into two halves (`load`), if
 //!   there is such a key. Where the layer calls that border costly, the region must be a bottleneck too (B12).
 //!

@@ -47,7 +47,8 @@ impl QuietRegions {
     /// The state engine's.
     pub(super) fn run(&mut self, now: Instant) -> engine::Result<()> {
         let wait = self.env.config.split.merge_quiet_after;
-        if wait.is_zero() {
+        // A full store splits the regions whose snapshots do not fit, so it merges nothing (D18).
+        if wait.is_zero() || self.store.disk().is_full {
             return Ok(());
         }
         let mut views = self.regions.table().next(&mut self.cursor, MAX_CHECKS);

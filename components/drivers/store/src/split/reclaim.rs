@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use engine::{Family, IterRange, StateBatch, StateEngine, StateRead, meta};
+use engine::{Family, IterRange, LogStatistics, StateBatch, StateEngine, StateRead, meta};
 use types::{ColumnFamily, Instant, KeyRange, RegionId};
 
 use super::checker::PASSES_BETWEEN_CHECKS;
@@ -87,7 +87,7 @@ impl Reclaimer {
         self.reclaim_log(now)?;
         let state = &*self.env.engines.state;
         if state.has_blobs() {
-            self.repair.bear(None, compact_cleared(state, |bytes| self.disk.fits_temporary_file(bytes)))?;
+            self.repair.bear(None, compact_cleared(state, |range| self.disk.compact(range)))?;
         }
         self.find_earlier_deletes(pass)?;
         news.iter().for_each(|region| self.note_traffic(*region, pass));
@@ -95,10 +95,12 @@ impl Reclaimer {
     }
 
     fn reclaim_log(&mut self, now: Instant) -> Result<(), StoreError> {
-        let written = self.env.engines.log.statistics().bytes_written;
-        let (then, before) = std::mem::replace(&mut self.logged, (now, written));
+        let LogStatistics { bytes_written, disk_bytes, .. } = self.env.engines.log.statistics();
+        let (then, before) = std::mem::replace(&mut self.logged, (now, bytes_written));
         let calm = now.since(then).as_millis() * u128::from(CALM_LOG_BYTES_PER_SECOND) / 1000;
-        if u128::from(written.saturating_sub(before)) <= calm && self.disk.fits_temporary_file(0) {
+        if u128::from(bytes_written.saturating_sub(before)) <= calm
+            && let Some(_booking) = self.disk.book_compaction(disk_bytes)
+        {
             self.env.engines.log.reclaim()?;
         }
         Ok(())
@@ -159,13 +161,14 @@ impl Reclaimer {
             let Some(size) = self.repair.bear(Some(range), size_if_due(&*state, &plan, &mut bytes))?.flatten() else {
                 continue;
             };
-            if self.disk.fits_temporary_file(size.bytes) {
-                // First, so that a delete which comes meanwhile counts for the next time.
-                plan.counters.forget_deleted();
-                state.compact(range);
+            // First, so that a delete which comes meanwhile counts for the next time.
+            let deleted_keys = plan.counters.deleted_keys.get();
+            plan.counters.forget_deleted();
+            if self.repair.bear(Some(range), self.disk.compact(range))? != Some(false) {
                 bytes += size.bytes.max(LEAST_COMPACTION_BYTES);
                 compacted.push(region);
             } else {
+                plan.counters.note_deleted(deleted_keys);
                 self.put(region, Plan { due: pass + PASSES_BETWEEN_CHECKS, ..plan });
             }
         }
@@ -186,18 +189,17 @@ impl Reclaimer {
 }
 
 /// Compacts the ranges that the lifecycle has cleared. RocksDB weighs a range tombstone by the pointers that it hides,
-/// and not by their blobs. A range waits while its compaction does not fit the disk.
-fn compact_cleared(state: &dyn StateEngine, fits: impl Fn(u64) -> bool) -> engine::Result<()> {
+/// and not by their blobs. A range waits while `compact` says that it does not fit the disk.
+fn compact_cleared(state: &dyn StateEngine, compact: impl Fn(&KeyRange) -> engine::Result<bool>) -> engine::Result<()> {
     let mut bytes = 0;
     for cleared in meta::read_cleared(state)?.into_iter().take(MAX_CHECKS) {
         if bytes >= BYTES_PER_PASS {
             break;
         }
         let size = state.approximate_bytes(&cleared.range)?;
-        if !fits(size) {
+        if !compact(&cleared.range)? {
             continue;
         }
-        state.compact(&cleared.range);
         bytes += size.max(LEAST_COMPACTION_BYTES);
         // The batch needs no round (D3): a crash that undoes it only repeats the compaction.
         let mut batch = StateBatch::default();
@@ -304,7 +306,7 @@ mod tests {
         }
         state.write(&batch).unwrap();
         let left = |has_space| {
-            compact_cleared(&state, |_| has_space).unwrap();
+            compact_cleared(&state, |_| Ok(has_space)).unwrap();
             meta::read_cleared(&state).unwrap().len()
         };
         assert_eq!([false, true, true].map(left), [17, 1, 0]);

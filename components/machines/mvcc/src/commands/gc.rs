@@ -12,10 +12,12 @@
 //! etcd's keys are collected at the *history point*, an older safe point that follows etcd's compaction. Their versions
 //! between the two points stay, and the request measures their size (E15).
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use layer::{Step, Turn, WriteBatch};
 use proto::txn::{RegionGcRequest, RegionGcResponse};
-use types::{ColumnFamily, KeyRange, Timestamp, etcd_keys, planted};
+use types::{ColumnFamily, Instant, KeyRange, Timestamp, etcd_keys, planted};
 
 use crate::context::{Context, Evaluated};
 use crate::history::HistorySize;
@@ -32,6 +34,8 @@ const REQUEST_BYTES: u64 = 1 << 20;
 /// A request ends after this many batches, even inside a row. The next request must then pass the tombstones of that
 /// row again.
 const REQUEST_BATCHES: usize = 128;
+/// A request also ends with the first batch that comes so long after its first one.
+const REQUEST_WRITE_TIME: Duration = Duration::from_secs(2);
 /// Measuring a value in the column family `default` means reading it. Each time a request has read this many bytes
 /// more, it halves the share of such values that it reads. An unread value counts with the size of the last one read.
 const MEASURED_BYTES: u64 = 16 << 20;
@@ -51,6 +55,7 @@ pub(super) struct GcPass {
     /// Whether the garbage is ready to be written, so that the next evaluation runs under its latches.
     is_full: bool,
     batches: usize,
+    first_batch: Option<Instant>,
     /// The number of keys in the batch that is being written. They count as deleted after its apply.
     unconfirmed_keys: u64,
     is_over: bool,
@@ -236,11 +241,10 @@ impl GcPass {
     }
 
     fn delete(&mut self, turn: &Turn<'_>) -> Step<RegionGcResponse> {
-        if let Err(until) = turn.admit_gc(self.garbage.bytes) {
-            // The disk is nearly full, so the store throttles GC. End the request after this batch: many such waits
-            // would outlast its deadline.
+        // On a full disk each batch may wait for a flush (D18). A request with many such waits would outlast its
+        // deadline.
+        if turn.now().since(*self.first_batch.get_or_insert(turn.now())) >= REQUEST_WRITE_TIME {
             self.batches = REQUEST_BATCHES;
-            return Step::Wait(until);
         }
         let batch = std::mem::take(&mut self.garbage).batch;
         self.is_full = false;

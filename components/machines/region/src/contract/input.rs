@@ -5,8 +5,8 @@ use std::sync::Arc;
 use engine::{ApplyState, Change, DiskUsage, EngineError, Entry};
 use lease::Denial;
 use types::{
-    EndedRegion, Freeze, LogIndex, Peer, PeerId, RangeChanges, ReadyNumber, RegionDescriptor, RegionId, StoreId, Term,
-    Uptime,
+    EndedRegion, Freeze, Instant, LogIndex, Peer, PeerId, RangeChanges, ReadyNumber, RegionDescriptor, RegionId,
+    StoreId, Term, Uptime,
 };
 
 use super::message::Evidence;
@@ -76,10 +76,10 @@ pub enum StoreInput {
         /// A large number if the free space is unknown.
         bytes: u64,
     },
-    /// The space on the store's disk for the entries of the next append (D18). A machine begins without a limit.
-    EntrySpace {
-        /// `None` if all of them fit.
-        bytes: Option<u64>,
+    /// The writes that wait for room must get their answers now, if their deadlines lie before this time (D18).
+    Deadlines {
+        /// The present time, with a margin for the way of an answer.
+        before: Instant,
     },
     /// The log that each busy region may keep for its members, so that all logs fit into the log engine's memory. A
     /// machine begins without a limit.

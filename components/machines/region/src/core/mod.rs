@@ -16,7 +16,7 @@ mod storage;
 use std::sync::Arc;
 
 use engine::{ApplyState, DiskUsage, LogEngine};
-use lease::Neighbours;
+use lease::{Accounts, Neighbours};
 use raft::eraftpb::ConfChangeV2;
 use raft::{Config, Raft, RawNode, ReadOnlyOption};
 use slog::{Logger, o};
@@ -46,6 +46,7 @@ pub(crate) struct Core {
     soft_state: SoftState,
     /// The store's promises and supports.
     neighbours: Option<Arc<Neighbours>>,
+    accounts: Option<Arc<Accounts>>,
     /// The level of the store's disk usage (D18).
     disk_usage: DiskUsage,
     /// Whether the store cannot read all of this replica (H1).
@@ -83,6 +84,7 @@ impl Core {
             node,
             soft_state: SoftState { role: Role::Follower, term: hard_state.term, leader: None },
             neighbours: None,
+            accounts: None,
             disk_usage: DiskUsage::default(),
             is_damaged: false,
             dropped: Dropped::default(),
@@ -216,6 +218,16 @@ impl Core {
 
     pub(crate) fn neighbours(&self) -> Option<&Neighbours> {
         self.neighbours.as_deref()
+    }
+
+    /// The accounts of space on the disks of this store and of its neighbours.
+    #[inline]
+    pub(crate) fn accounts(&self) -> Option<&Accounts> {
+        self.accounts.as_deref()
+    }
+
+    pub(crate) fn set_accounts(&mut self, accounts: Arc<Accounts>) {
+        self.accounts = Some(accounts);
     }
 
     /// For how many ticks a store has been silent, if the store is silent.

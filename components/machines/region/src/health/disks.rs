@@ -11,21 +11,19 @@
 //! - **No.** The leader refuses writes that make the data grow, with `DiskFull`. Everything else continues: deletes,
 //!   splits, changes of members. Entries that are already in the log go to all members, also to those with full disks,
 //!   because a later delete cannot be committed before them.
-//!   A layer's writes that end begun work pass too, and so do its steps towards a delete while the needed members have
-//!   more than half of their reserve (T8).
 //!
 //! While a disk is full, the limit for logs is a sixteenth of the usual one, and no log is kept for a member that was
 //! held back for long. This member gets a snapshot when it has space. It gets a nearly empty snapshot at once: its keys
 //! may have been deleted after the entries that it did not get, and then the snapshot frees its disk.
 //!
-//! A follower also protects its own disk: see `entry_space.rs`.
+//! Each write that is not refused must book its space: see `bookings.rs`, and `entry_space.rs` for followers.
 
 use engine::{DiskUsage, Entry, EntryType};
 use prost::Message as _;
 use proto::log::{Command, EntryBatch, command, operation};
 use raft::eraftpb::{Message, MessageType};
 use types::reserved::is_reserved;
-use types::{ColumnFamily, Growth, PeerId, PeerRole, RequestError, StoreId, planted};
+use types::{ColumnFamily, PeerId, PeerRole};
 
 use super::Health;
 use crate::contract::is_quorum;
@@ -61,18 +59,18 @@ pub(crate) fn grows(command: &Command) -> bool {
 }
 
 /// Whether an entry makes the data grow.
-fn is_growth(entry: &Entry) -> bool {
+pub(super) fn is_growth(entry: &Entry) -> bool {
     let is_users = entry.get_entry_type() == EntryType::EntryNormal && !entry.data.is_empty();
     // An entry that cannot be decoded counts as growth.
     is_users && EntryBatch::decode(&entry.data[..]).map_or(true, |batch| batch.commands.iter().any(grows))
 }
 
-/// Cuts an append off at the first entry that makes the data grow and is `withheld`. False if no entry is left.
-pub(super) fn withhold_growth(message: &mut Message, mut withheld: impl FnMut(&Entry) -> bool) -> bool {
+/// Cuts an append off at the first entry that is `withheld`. False if no entry is left.
+pub(super) fn cut_append(message: &mut Message, withheld: impl FnMut(&Entry) -> bool) -> bool {
     if message.get_msg_type() != MessageType::MsgAppend {
         return true;
     }
-    let Some(first) = message.entries.iter().position(|entry| withheld(entry) && is_growth(entry)) else { return true };
+    let Some(first) = message.entries.iter().position(withheld) else { return true };
     message.mut_entries().truncate(first);
     first > 0
 }
@@ -92,7 +90,6 @@ impl Health {
     /// One tick passed.
     pub(crate) fn tick_disks(&mut self, core: &Core) {
         self.full_disks.retain(|member, _| core.is_member(*member));
-        self.snapshot_pause = self.snapshot_pause.saturating_sub(1);
         self.failed_build_pause = self.failed_build_pause.saturating_sub(1);
         self.full_disks.values_mut().for_each(|full| full.ticks = full.ticks.saturating_add(1));
     }
@@ -102,8 +99,18 @@ impl Health {
         core.is_disk_full() || !self.full_disks.is_empty()
     }
 
-    fn has_full_disk(&self, core: &Core, member: PeerId) -> bool {
-        if member == core.peer().id { core.is_disk_full() } else { self.full_disks.contains_key(&member) }
+    /// How full a member's disk is, as far as the leader knows.
+    pub(super) fn usage_of(&self, core: &Core, member: PeerId) -> DiskUsage {
+        match self.full_disks.get(&member) {
+            _ if member == core.peer().id => core.disk_usage(),
+            Some(full) if full.is_spent => DiskUsage::Spent,
+            Some(_) => DiskUsage::Full,
+            None => DiskUsage::Ample,
+        }
+    }
+
+    pub(super) fn has_full_disk(&self, core: &Core, member: PeerId) -> bool {
+        self.usage_of(core, member) != DiskUsage::Ample
     }
 
     fn has_space(&self, core: &Core, member: PeerId) -> bool {
@@ -111,18 +118,10 @@ impl Health {
     }
 
     /// Whether the healthy members with free space can commit entries without the others.
-    fn has_quorum_with_space(&self, core: &Core) -> bool {
+    pub(super) fn has_quorum_with_space(&self, core: &Core) -> bool {
         is_quorum(&core.descriptor().peers, |_, peer| {
             self.has_space(core, peer.id) && !core.waits_for_snapshot(peer.id)
         })
-    }
-
-    /// Whether no member that gets a growing entry has spent its reserve. Without a quorum with space, all members get
-    /// the entry.
-    fn has_reserve(&self, core: &Core) -> bool {
-        let is_spent = |(member, full): (&PeerId, &FullDisk)| full.is_spent && self.is_healthy(core, *member);
-        core.disk_usage() != DiskUsage::Spent
-            && (self.has_quorum_with_space(core) || !self.full_disks.iter().any(is_spent))
     }
 
     /// Whether the leader's disk is full, and the members with free space could do without the leader. Members that
@@ -138,36 +137,10 @@ impl Health {
         self.best_successor(core, |peer| peer.role == PeerRole::Voter && fits(peer.id))
     }
 
-    /// Checks that the region may take a command although disks are full.
-    pub(crate) fn check_growth(&self, core: &Core, command: &Command, growth: Growth) -> Result<(), RequestError> {
-        if planted!("growth-on-full-disk") {
-            return Ok(());
-        }
-        if !self.is_any_disk_full(core) || !grows(command) {
-            return Ok(());
-        }
-        match growth {
-            Growth::Ends => return Ok(()),
-            Growth::Frees if self.has_reserve(core) => return Ok(()),
-            Growth::Frees if planted!("frees-when-spent") => return Ok(()),
-            _ => {}
-        }
-        if self.has_quorum_with_space(core) && !core.is_disk_full() {
-            return Ok(());
-        }
-        if self.should_make_way(core) && self.successor_with_space(core).is_some() {
-            // The successor leads soon. Until then no member can take the command.
-            return Err(core.try_elsewhere());
-        }
-        let full = core.descriptor().peers.iter().filter(|peer| self.has_full_disk(core, peer.id));
-        let stores: Vec<StoreId> = full.map(|peer| peer.store_id).collect();
-        Err(RequestError::DiskFull { region: core.region(), stores })
-    }
-
     /// Removes from an append the entries for which its receiver's full disk is not needed. False if nothing is left.
     pub(crate) fn spare_full_disk(&self, core: &Core, message: &mut Message) -> bool {
         let is_spared = self.has_full_disk(core, PeerId(message.to)) && self.has_quorum_with_space(core);
-        !is_spared || withhold_growth(message, |_| true)
+        !is_spared || cut_append(message, is_growth)
     }
 
     /// Whether entries have been withheld from a member for so long that the log need not be kept for it.
@@ -182,25 +155,16 @@ impl Health {
     }
 
     /// `None` if no snapshot may be built for a member now. Otherwise whether the snapshot must be tiny, because a
-    /// store with a full disk takes no other. A full disk on either side may make a snapshot fail, so a pause follows
-    /// each attempt.
+    /// store with a full disk takes no other. Most snapshots are not tiny, so a pause follows each such attempt.
     pub(crate) fn admit_snapshot(&mut self, core: &Core, member: PeerId) -> Option<bool> {
         if self.failed_build_pause > 0 {
             return None;
         }
-        let pause = core.config().newcomer_ticks;
-        let is_own_full = core.is_disk_full();
-        let Some(full) = self.full_disks.get_mut(&member) else {
-            let may_build = !is_own_full || self.snapshot_pause == 0;
-            if is_own_full && may_build {
-                self.snapshot_pause = pause;
-            }
-            return may_build.then_some(false);
-        };
+        let Some(full) = self.full_disks.get_mut(&member) else { return Some(false) };
         if full.ticks < full.snapshot_at {
             return None;
         }
-        full.snapshot_at = full.ticks.saturating_add(pause);
+        full.snapshot_at = full.ticks.saturating_add(core.config().newcomer_ticks);
         Some(true)
     }
 }
@@ -263,7 +227,7 @@ mod tests {
         };
         let left = |withheld: fn(&Entry) -> bool| {
             let mut message = append();
-            withhold_growth(&mut message, withheld).then_some(message.entries.len())
+            cut_append(&mut message, |entry| withheld(entry) && is_growth(entry)).then_some(message.entries.len())
         };
         assert_eq!(left(|_| true), Some(1));
         assert_eq!(left(|entry| entry.index > 8), Some(3));
@@ -271,7 +235,7 @@ mod tests {
         let mut only_growth = Message::default();
         only_growth.set_msg_type(MessageType::MsgAppend);
         only_growth.set_entries(vec![entry(7, write(vec![put()]))].into());
-        assert!(!withhold_growth(&mut only_growth, |_| true));
-        assert!(withhold_growth(&mut Message::default(), |_| true), "a message without entries says what it says");
+        assert!(!cut_append(&mut only_growth, is_growth));
+        assert!(cut_append(&mut Message::default(), is_growth), "a message without entries says what it says");
     }
 }

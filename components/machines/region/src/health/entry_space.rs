@@ -1,59 +1,70 @@
-//! A follower takes only the missed entries for which its store has space (D18).
+//! A follower books the space of the entries that it takes, and takes none beyond its store's room (D18).
 //!
-//! A member that is behind gets many entries at once, and its leader may ignore disks. So the limit holds whether the
-//! disk is full or not. The leader sends the other entries again.
+//! A leader does not book at a member that is behind, and a leader of an earlier release books nowhere. The leader
+//! sends the entries that were left out again.
 
-use raft::eraftpb::{Message, MessageType};
+use lease::{Accounts, LockedAccounts};
+use raft::eraftpb::{Entry, Message, MessageType};
+use types::Growth;
 
-use super::disks::withhold_growth;
+use super::disks::{cut_append, is_growth};
 use crate::core::Core;
 
-/// The space on the store's disk for the entries of the next append.
+/// What a follower knows about the appends that did not fit.
 #[derive(Debug, Default)]
 pub(crate) struct EntrySpace {
-    /// `None` if all of them fit.
-    bytes: Option<u64>,
     /// Whether an append did not fit since the leader's last heartbeat.
     is_paused: bool,
 }
 
 impl EntrySpace {
-    pub(crate) fn bytes(&self) -> Option<u64> {
-        self.bytes
-    }
-
-    pub(crate) fn set_bytes(&mut self, bytes: Option<u64>) {
-        self.bytes = bytes;
-    }
-
-    /// Removes from a leader's append the entries that do not fit, if the region has committed without this member.
-    /// Otherwise the entries may depend on this member, and stay. False if the message must be dropped.
+    /// Books the entries of a leader's append, and removes those that do not fit. False if the message must be dropped.
+    #[inline]
     pub(crate) fn admit(&mut self, core: &Core, message: &mut Message) -> bool {
-        let log = &core.raft().raft_log;
-        let committed = message.commit;
         self.is_paused &= message.get_msg_type() != MessageType::MsgHeartbeat;
-        if message.get_msg_type() != MessageType::MsgAppend || self.bytes.is_none() && !self.is_paused {
+        let Some(accounts) = core.accounts().filter(|_| message.get_msg_type() == MessageType::MsgAppend) else {
+            return true;
+        };
+        let bytes = message.entries.iter().map(|entry| entry.data.len() as u64).sum();
+        !self.is_paused && (bytes == 0 || accounts.book_if_ample(bytes)) || self.admit_each(core, accounts, message)
+    }
+
+    #[cold]
+    fn admit_each(&mut self, core: &Core, accounts: &Accounts, message: &mut Message) -> bool {
+        // The coordinator's records are bounded, and no transaction can end without its timestamps (C1).
+        if core.descriptor().is_system() {
             return true;
         }
+        let log = &core.raft().raft_log;
         // Raft refuses an append after a gap, and the leader then sends the missing entries at once.
         if message.index > log.committed && !log.match_term(message.index, message.log_term) {
             return !self.is_paused;
         }
-        let Some(mut space) = self.bytes else { return true };
-        // An append that has waited in a queue has an old commit index. It may still show that this member is behind.
-        let is_behind = committed > log.persisted;
-        let is_admitted = withhold_growth(message, |entry| {
+        let committed = message.commit;
+        let mut accounts = accounts.lock();
+        let is_admitted = cut_append(message, |entry| {
             // A leader that has lost an acknowledgement repeats entries, until the member answers.
-            if entry.index <= log.committed || log.match_term(entry.index, entry.term) {
-                return false;
-            }
-            let bytes = entry.data.len() as u64;
-            // The leader counts on a member whose disk is not full, so no entry is too large for this member.
-            let fits = bytes <= space || space > 0 && !core.is_disk_full();
-            space = space.saturating_sub(bytes);
-            !fits && (is_behind || entry.index <= committed)
+            let is_known = entry.index <= log.committed || log.match_term(entry.index, entry.term);
+            // An append that has waited in a queue has an old commit index. It may still show that this member is
+            // behind.
+            let is_missed = committed > log.persisted || entry.index <= committed;
+            !is_known && !entry.data.is_empty() && !book(core, &mut accounts, entry, is_missed)
         });
         self.is_paused |= !is_admitted;
         is_admitted
     }
+}
+
+/// Books an entry if it fits. The log does not keep the marks of writes. So an entry counts as an end of work, unless
+/// it would make the data on a full disk grow although the region has committed without this member.
+fn book(core: &Core, accounts: &mut LockedAccounts<'_>, entry: &Entry, is_missed: bool) -> bool {
+    let bytes = entry.data.len() as u64;
+    let fits = match is_missed && core.is_disk_full() && is_growth(entry) {
+        true => accounts.has_left(bytes),
+        false => accounts.check(Growth::Ends, bytes).is_ok(),
+    };
+    if fits {
+        accounts.book(bytes);
+    }
+    fits
 }

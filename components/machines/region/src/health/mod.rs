@@ -3,6 +3,7 @@
 //!
 //! All of it comes from one leadership. So a new leader counts no member as healthy before that member has answered.
 
+mod bookings;
 mod damage;
 mod disks;
 mod entry_space;
@@ -11,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use types::{LogIndex, Peer, PeerId, PeerRole};
 
+pub(crate) use self::bookings::Booking;
 use self::disks::FullDisk;
 pub(crate) use self::disks::grows;
 pub(crate) use self::entry_space::EntrySpace;
@@ -25,6 +27,8 @@ pub(crate) struct Lag {
     pub(crate) entries: u64,
     /// Whether a voter is among them.
     pub(crate) has_voter: bool,
+    /// The index that all members should have had.
+    due: LogIndex,
 }
 
 /// The health of a leader's members.
@@ -38,8 +42,6 @@ pub(crate) struct Health {
     lag_index: LogIndex,
     full_disks: BTreeMap<PeerId, FullDisk>,
     damaged: BTreeSet<PeerId>,
-    /// Ticks until the next snapshot may be built, while this store's disk is full.
-    snapshot_pause: u32,
     /// Ticks until the next snapshot may be built, after a build has failed.
     failed_build_pause: u32,
 }
@@ -90,6 +92,11 @@ impl Health {
         self.lag
     }
 
+    /// Whether a member still lacks entries that it lacked at the last measurement.
+    fn lags(&self, core: &Core, member: PeerId) -> bool {
+        core.matched(member) < self.lag.due
+    }
+
     /// One tick passed. Once in an election timeout, a leader compares its members' logs with its own log as of the
     /// measurement before. So entries that are on their way at this moment are no lag.
     pub(crate) fn tick_lag(&mut self, core: &Core) {
@@ -101,7 +108,7 @@ impl Health {
 
     /// Counts the members that lack entries up to an index.
     pub(crate) fn measure_lag(&mut self, core: &Core, due: LogIndex) {
-        (self.lag, self.lag_ticks, self.lag_index) = (Lag::default(), 0, core.last_index());
+        (self.lag, self.lag_ticks, self.lag_index) = (Lag { due, ..Lag::default() }, 0, core.last_index());
         assert!(due <= self.lag_index, "a leader's log shrank from {due} to {}", self.lag_index);
         for member in core.descriptor().peers.iter().filter(|member| member.id != core.peer().id) {
             let missing = due.get().saturating_sub(core.matched(member.id).get());

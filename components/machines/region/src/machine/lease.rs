@@ -16,6 +16,7 @@ impl Region {
     /// Without this call the peer gives no fortification and counts none.
     pub fn join(&mut self, neighbours: Arc<Neighbours>, fortification: Option<Fortification>) {
         self.sleep.join(neighbours.age());
+        self.book_in(Arc::clone(neighbours.accounts()));
         self.core.join(neighbours);
         self.lease.inherit(fortification);
     }

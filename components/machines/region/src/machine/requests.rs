@@ -1,33 +1,84 @@
 //! Writes and reads: the checks in their order, and the way into the queues.
 
+use std::sync::Arc;
+
+use lease::Accounts;
 use raft::ReadState;
-use types::{Peer, RequestError, Uptime};
+use types::{Instant, Peer, RequestError, Uptime};
 
 use super::Region;
 use crate::contract::{Answer, Effect, Proposal, Read, RegionError};
+use crate::health::Booking;
 use crate::requests::{check_header, check_write};
 
+/// Election timeouts for which a write waits for room: five seconds by default. A flush brings room each second.
+const UNBOOKED_TIMEOUTS: u32 = 10;
+
+const NO_ROOM: RequestError =
+    RequestError::ServerIsBusy { reason: "a disk has little space left, so writes wait for its flushes" };
+
 impl Region {
-    /// Gathers a client's write, or refuses it.
+    /// Lets the peer book the space of its writes and entries in these accounts (D18). [`join`](Self::join) does so too.
+    pub fn book_in(&mut self, accounts: Arc<Accounts>) {
+        self.core.set_accounts(accounts);
+    }
+
+    /// Gathers a client's write, lets it wait for room, or refuses it.
     pub(super) fn on_propose(&mut self, proposal: Box<Proposal>, effects: &mut Vec<Effect>) {
         self.note_demand(effects);
-        match (self.check_proposal(&proposal), &mut self.leader) {
-            (Ok(bytes), Some(leader)) => leader.requests.gather(proposal, bytes),
+        let is_first = !self.has_unbooked_writes();
+        match (self.check_and_book(&proposal, is_first), &mut self.leader) {
+            (Ok((Booking::Made, bytes)), Some(leader)) => leader.requests.gather(proposal, bytes),
+            (Ok((Booking::Waits, bytes)), Some(leader)) => leader.requests.unbooked.push(proposal, bytes),
             (Ok(_), None) => unreachable!("only a leader accepts a write"),
             (Err(error), _) => effects.push(Effect::Answer(Answer::Write(proposal.responder, error))),
         }
     }
 
-    /// Returns the bytes that the write takes in an entry. A client with a stale route hears that first, and "busy"
-    /// last.
-    fn check_proposal(&self, proposal: &Proposal) -> Result<u64, RequestError> {
+    /// One tick passed. The writes that wait for room pass all their checks again, the oldest first (D18).
+    pub(super) fn tick_unbooked(&mut self, effects: &mut Vec<Effect>) {
+        let Some(leader) = &mut self.leader else { return };
+        leader.requests.unbooked.tick();
+        let most_ticks = self.core.election_timeouts(UNBOOKED_TIMEOUTS);
+        while let Some(write) = self.leader.as_mut().and_then(|leader| leader.requests.unbooked.pop()) {
+            let checked = self.check_and_book(&write.proposal, true);
+            let requests = &mut self.leader.as_mut().expect("a check ends no leadership").requests;
+            let error = match checked {
+                Ok((Booking::Made, bytes)) => {
+                    requests.gather(write.proposal, bytes);
+                    continue;
+                }
+                Ok((Booking::Waits, _)) if requests.unbooked.age_of(&write) < most_ticks => {
+                    return requests.unbooked.put_back(write);
+                }
+                Ok((Booking::Waits, _)) => NO_ROOM,
+                Err(error) => error,
+            };
+            effects.push(Effect::Answer(Answer::Write(write.proposal.responder, error)));
+        }
+    }
+
+    /// Whether writes wait for room.
+    pub fn has_unbooked_writes(&self) -> bool {
+        self.leader.as_ref().is_some_and(|leader| !leader.requests.unbooked.is_empty())
+    }
+
+    /// Refuses the waiting writes whose deadlines lie before a time. A client that got no answer could not know that
+    /// its write has had no effect.
+    pub(super) fn refuse_late_writes(&mut self, before: Instant, effects: &mut Vec<Effect>) {
+        let late = self.leader.iter_mut().flat_map(|leader| leader.requests.unbooked.take_late(before));
+        effects.extend(late.map(|write| Effect::Answer(Answer::Write(write.proposal.responder, NO_ROOM))));
+    }
+
+    /// Also returns the bytes that the write takes in an entry. A client with a stale route hears that first. The
+    /// booking comes last, because nothing may refuse a write after it.
+    fn check_and_book(&self, proposal: &Proposal, is_first: bool) -> Result<(Booking, u64), RequestError> {
         let Some(leader) = &self.leader else { return Err(self.core.not_leader()) };
         check_header(&self.core, &self.range, &proposal.header)?;
         let bytes = check_write(&self.core, proposal)?;
-        leader.health.check_growth(&self.core, &proposal.command, proposal.growth)?;
         self.check_capacity()?;
         leader.requests.check_uncommitted(&self.core, bytes)?;
-        Ok(bytes)
+        Ok((leader.health.book(&self.core, proposal, bytes, is_first)?, bytes))
     }
 
     fn check_capacity(&self) -> Result<(), RequestError> {

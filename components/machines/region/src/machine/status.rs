@@ -62,11 +62,6 @@ impl Region {
         !self.core.raft().raft_log.unstable_entries().is_empty()
     }
 
-    /// About how many bytes those entries have.
-    pub fn unstable_bytes(&self) -> u64 {
-        self.core.raft().raft_log.unstable.entries_size as u64
-    }
-
     /// Messages that were dropped since the start, by reason.
     pub fn dropped_messages(&self) -> &Dropped {
         self.core.dropped()
@@ -85,11 +80,6 @@ impl Region {
     /// Whether the store cannot read all of this replica, as the store told it last.
     pub fn is_damaged(&self) -> bool {
         self.core.is_damaged()
-    }
-
-    /// The space for the entries of the next append, as the store told it last.
-    pub fn entry_space(&self) -> Option<u64> {
-        self.entry_space.bytes()
     }
 
     /// The approximate free space for data on the store's disk, as the store told it last.

@@ -149,7 +149,7 @@ impl Region {
             StoreInput::DiskUsage(usage) => self.core.set_disk_usage(usage),
             StoreInput::Damaged(is_damaged) => self.core.set_damaged(is_damaged),
             StoreInput::FreeDisk { bytes } => self.log.note_free_bytes(bytes),
-            StoreInput::EntrySpace { bytes } => self.entry_space.set_bytes(bytes),
+            StoreInput::Deadlines { before } => self.refuse_late_writes(before, effects),
             StoreInput::LogShare { bytes } => self.log.note_share_bytes(bytes),
             StoreInput::Measured { bytes } => self.log.note_data_bytes(bytes),
             // The end of the round sends the entries.

@@ -47,6 +47,7 @@ impl Region {
         self.tick_removal(effects)?;
         self.tick_log(effects)?;
         self.tick_disks(effects)?;
+        self.tick_unbooked(effects);
         self.tick_damage(effects);
         // After the steps that may begin another transfer, which makes a new term unnecessary (P7).
         self.renew_term();
@@ -155,6 +156,7 @@ impl Region {
         !self.may_sleep()
             || core.committed() < due
             || leader.requests.has_reads()
+            || !leader.requests.unbooked.is_empty()
             || leader.is_changing()
             || leader.lease.is_forfeited()
             || leader.pre_transfer.is_some()

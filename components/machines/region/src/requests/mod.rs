@@ -9,6 +9,7 @@
 mod follower_reads;
 mod proposals;
 mod reads;
+mod unbooked;
 mod waiting;
 
 use types::{CommandKind, RequestError, RequestHeader};
@@ -17,6 +18,7 @@ use self::follower_reads::FollowerReads;
 use self::proposals::Gathered;
 pub(crate) use self::proposals::check_write;
 use self::reads::{ConfirmedReads, UnconfirmedReads};
+use self::unbooked::Unbooked;
 use self::waiting::Waiting;
 use crate::contract::{Answer, Effect, GrantResponder, is_stale_term};
 use crate::core::Core;
@@ -34,7 +36,9 @@ pub(crate) struct Requests {
 /// The requests that end with a leadership.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderRequests {
-    /// Writes that are not in the log yet.
+    /// Writes that wait for room on a disk.
+    pub(crate) unbooked: Unbooked,
+    /// Writes that have their room, and are not in the log yet.
     gathered: Gathered,
     reads: UnconfirmedReads,
 }
@@ -61,7 +65,8 @@ fn refuse_reads(responders: impl Iterator<Item = GrantResponder>, error: &Reques
 impl Requests {
     /// Checks that one more request may wait.
     pub(crate) fn check_capacity(&self, core: &Core, leader: Option<&LeaderRequests>) -> Result<(), RequestError> {
-        let at_leader = leader.map_or(0, |leader| leader.gathered.count() + leader.reads.count());
+        let at_leader =
+            leader.map_or(0, |leader| leader.unbooked.count() + leader.gathered.count() + leader.reads.count());
         let count = at_leader + self.waiting.count() + self.confirmed.count() + self.follower_reads.count();
         if count < core.config().max_waiting_requests {
             return Ok(());

@@ -120,7 +120,7 @@ pub(crate) fn check_write(core: &Core, proposal: &Proposal) -> Result<u64, Reque
 impl LeaderRequests {
     /// Checks that so many more bytes may wait for their commit.
     pub(crate) fn check_uncommitted(&self, core: &Core, bytes: u64) -> Result<(), RequestError> {
-        let waiting = core.raft().uncommitted_size() as u64 + self.gathered.bytes;
+        let waiting = core.raft().uncommitted_size() as u64 + self.gathered.bytes + self.unbooked.bytes();
         if waiting == 0 || waiting + bytes + BATCH_OVERHEAD_BYTES <= core.config().max_uncommitted_bytes {
             return Ok(());
         }
@@ -139,7 +139,8 @@ impl LeaderRequests {
 
     /// Refuses the writes that are not in the log.
     pub(crate) fn refuse_writes(&mut self, error: &RequestError, effects: &mut Vec<Effect>) {
-        let responders = std::mem::take(&mut self.gathered).into_responders();
+        let unbooked = std::iter::from_fn(|| self.unbooked.pop()).map(|write| write.proposal.responder);
+        let responders = std::mem::take(&mut self.gathered).into_responders().chain(unbooked);
         effects.extend(responders.map(|responder| Effect::Answer(Answer::Write(responder, error.clone()))));
     }
 }
