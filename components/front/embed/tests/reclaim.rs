@@ -107,3 +107,18 @@ fn the_blobs_of_a_region_that_has_moved_away_go_after_a_restart() {
     let old = Store::open(hurried(config(1)).members([1, 2].map(StoreId))).unwrap();
     until("the disk space of the blobs", || old.handle().engines().state.statistics().disk_bytes < PHOTO_BYTES);
 }
+
+#[test]
+fn a_few_deletes_free_their_space_at_each_member_if_their_quota_is_near() {
+    let members = Members::start(|config| hurried(config).split_keys(["m"]));
+    // So many values stay in the region that nothing else would compact it.
+    let kept = (0..4 * PHOTOS).map(|number| (format!("video {number}"), noise(!number, PHOTO_BYTES as usize / 4)));
+    kept.for_each(|(key, value)| members.stores[0].put(key, value).wait().unwrap());
+    let photos = KeyRange::prefix("photo ");
+    members.stores.iter().for_each(|store| store.handle().set_near_quotas(vec![photos.clone()]));
+    write_and_delete(&members.stores);
+    for store in &members.stores {
+        let state = Arc::clone(&store.handle().engines().state);
+        until("the space of the photos", || (state.approximate_bytes(&photos).unwrap() < PHOTO_BYTES).then_some(()));
+    }
+}

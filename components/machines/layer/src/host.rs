@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use routes::{Caller, Next, Route, Seek, Tries};
 use types::backoff::Backoff;
-use types::{Instant, Peer, RegionDescriptor, RegionId, RequestError, RequestHeader, StoreId, Term};
+use types::{Instant, KeyRange, Peer, RegionDescriptor, RegionId, RequestError, RequestHeader, StoreId, Term};
 
 use crate::contract::{Call, Layer};
 use crate::executor::{BoxFuture, Executor, timeout_at};
@@ -45,6 +45,10 @@ pub trait Links<L: Layer>: Send + Sync + 'static {
     }
     /// See [`Host::scarce_bytes`].
     fn scarce_bytes(&self) -> Option<u64> {
+        None
+    }
+    /// See [`Host::scarce_part`].
+    fn scarce_part(&self, _region: RegionId) -> Option<KeyRange> {
         None
     }
 }
@@ -231,6 +235,13 @@ impl<L: Layer> Host<L> {
     #[doc(hidden)]
     pub fn scarce_bytes(&self) -> Option<u64> {
         self.links.scarce_bytes()
+    }
+
+    /// The stored keys of a led region whose garbage must go at once, because their space is scarce. These are all its
+    /// keys if a member's disk is short, and otherwise those whose quotas are nearly used.
+    #[doc(hidden)]
+    pub fn scarce_part(&self, region: RegionId) -> Option<KeyRange> {
+        self.links.scarce_part(region)
     }
 
     /// Time, tasks and chance.

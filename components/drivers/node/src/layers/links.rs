@@ -8,7 +8,7 @@ use futures::channel::oneshot;
 use layer::{Call, Executor, Layer, Led, Links, Reply, Space, Wire};
 use routes::Seek;
 use store::{LayerHandle, StoreHandle, StoreState, WeakStoreHandle};
-use types::{Peer, RegionDescriptor, RegionId, RequestError, Responder, StoreId};
+use types::{KeyRange, Peer, RegionDescriptor, RegionId, RequestError, Responder, StoreId};
 
 use crate::members::{MemberStatus, Network, Sealed};
 use crate::route::find;
@@ -120,6 +120,10 @@ impl<L: Layer> Links<L> for MemberLinks<L> {
 
     fn space(&self, region: RegionId) -> Space {
         self.store.upgrade().map(|store| store.space(region)).unwrap_or_default()
+    }
+
+    fn scarce_part(&self, region: RegionId) -> Option<KeyRange> {
+        self.store.upgrade()?.scarce_part(region)
     }
 }
 

@@ -8,11 +8,13 @@
 mod compaction;
 mod garbage;
 mod instances;
+mod near_quotas;
 mod room;
 mod usage;
 mod watermark;
 
 pub(crate) use self::instances::Instances;
+pub(crate) use self::near_quotas::NearQuotas;
 pub(crate) use self::usage::DiskWatch;
 pub use self::usage::{DiskStatus, make_room};
 pub(crate) use self::watermark::{UnflushedLog, Watermark, flush_fence, read_round};

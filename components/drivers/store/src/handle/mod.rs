@@ -15,6 +15,7 @@ mod reads;
 mod records;
 mod recovery;
 mod replace;
+mod scarce;
 mod splits;
 mod system;
 mod vitals;

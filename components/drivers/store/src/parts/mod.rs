@@ -7,7 +7,7 @@ mod supervisor;
 
 use std::sync::Arc;
 
-use crate::disk::{DiskWatch, Instances, Watermark};
+use crate::disk::{DiskWatch, Instances, NearQuotas, Watermark};
 use crate::env::Env;
 use crate::error::StoreError;
 use crate::expiry::Expiry;
@@ -37,6 +37,7 @@ pub(crate) struct StoreParts {
     pub(crate) disk: Arc<DiskWatch>,
     pub(crate) watermark: Arc<Watermark>,
     pub(crate) instances: Arc<Instances>,
+    pub(crate) near_quotas: Arc<NearQuotas>,
     pub(crate) snapshots: Arc<Snapshots>,
     pub(crate) reads: Arc<Reads>,
     pub(crate) passes: Arc<Passes>,
@@ -76,6 +77,7 @@ impl StoreParts {
             disk,
             watermark,
             instances,
+            near_quotas: Arc::default(),
             snapshots,
             reads,
             passes,

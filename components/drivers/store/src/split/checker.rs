@@ -15,6 +15,7 @@ use types::{ColumnFamily, Instant, RegionDescriptor, RegionId, RequestError, Res
 use super::load;
 use super::quiet::QuietRegions;
 use super::reclaim::Reclaimer;
+use super::scarce::ScarceCompactions;
 use crate::config::SplitConfig;
 use crate::env::ids::SplitIds;
 use crate::env::{Env, StoreState};
@@ -94,6 +95,7 @@ pub(crate) struct SplitChecker {
     due: BTreeSet<(u64, RegionId)>,
     quiet: QuietRegions,
     reclaimer: Reclaimer,
+    scarce: ScarceCompactions,
 }
 
 impl SplitChecker {
@@ -103,6 +105,7 @@ impl SplitChecker {
         Self {
             quiet: QuietRegions::new(store.clone(), &env, &regions),
             reclaimer: Reclaimer::new(&env, &regions, &repair, disk),
+            scarce: ScarceCompactions::default(),
             store,
             env,
             regions,
@@ -157,7 +160,9 @@ impl SplitChecker {
         assert!(self.due.len() <= self.watches.len(), "a watched region has at most one planned pass");
         self.previous = now;
         // After the checks: a compaction takes long, and the regions would seem busier than they are.
-        for region in self.reclaimer.run(&news, self.pass, now)? {
+        let mut compacted = self.reclaimer.run(&news, self.pass, now)?;
+        compacted.extend(self.scarce.run(&self.store, &self.env, self.reclaimer.deleted()));
+        for region in compacted {
             if let (Some(watch), Some(counters)) = (self.watches.get_mut(&region), self.regions.flows().get(region)) {
                 // The region is smaller now, and may be ready for a merge.
                 watch.measured = None;

@@ -12,17 +12,19 @@
 //! were chosen. A region that has changed in the meantime refuses the split, and the checker visits it again.
 //!
 //! A measurement never reads a whole region: it costs a few dozen seeks, and one pass has a bounded number of them.
-//! Afterwards a pass frees the space of deleted data, on leaders and followers alike (`reclaim`).
+//! Afterwards a pass frees the space of deleted data, on leaders and followers alike (`reclaim`), and does so at
+//! once where space is scarce (`scarce`).
 //!
 //! The checker is a client of the store: it asks for splits and merges through the handle, and no other part waits for
 //! it.
 //!
-//! Reading order: [`config`], [`flow`], [`size`], `load`, [`ids`], `checker`, `quiet`, `reclaim`.
+//! Reading order: [`config`], [`flow`], [`size`], `load`, [`ids`], `checker`, `quiet`, `reclaim`, `scarce`.
 
 mod checker;
 mod load;
 mod quiet;
 mod reclaim;
+mod scarce;
 pub mod size;
 
 pub(crate) use self::checker::SplitChecker;

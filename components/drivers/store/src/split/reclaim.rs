@@ -15,6 +15,7 @@ use engine::{Family, IterRange, LogStatistics, StateBatch, StateEngine, StateRea
 use types::{ColumnFamily, Instant, KeyRange, RegionId};
 
 use super::checker::PASSES_BETWEEN_CHECKS;
+use super::scarce::Deleted;
 use crate::disk::DiskWatch;
 use crate::env::Env;
 use crate::error::StoreError;
@@ -92,6 +93,15 @@ impl Reclaimer {
         self.find_earlier_deletes(pass)?;
         news.iter().for_each(|region| self.note_traffic(*region, pass));
         self.check(pass)
+    }
+
+    /// The regions whose deletes await their check.
+    pub(super) fn deleted(&self) -> impl Iterator<Item = Deleted> {
+        self.plans.iter().map(|(&region, plan)| Deleted {
+            region,
+            range: plan.range.clone(),
+            counters: Arc::clone(&plan.counters),
+        })
     }
 
     fn reclaim_log(&mut self, now: Instant) -> Result<(), StoreError> {

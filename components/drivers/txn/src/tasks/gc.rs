@@ -48,33 +48,35 @@ pub async fn run(cluster: ClusterSession, mvcc: Mvcc, config: GcConfig, reports:
         let Ok(now) = now else { continue };
         ledger.note(regions, now);
         let points = mvcc.safe_points();
-        let safe_point = points.gc;
         ledger.free_history(points.oldest_kept());
-        for due in ledger.due(now, safe_point, |region| host.space(region)) {
+        for due in ledger.due(now, points, |region| host.space(region), |region| host.scarce_part(region)) {
             let rate = if due.is_urgent { FAST_RATE } else { slow_rate };
             let mut deleted_keys = 0;
-            let result = gc(&cluster, &due.region.range, safe_point, rate, &mut deleted_keys).await;
-            ledger.note_gc(due.region.id, deleted_keys, result);
+            let result = gc(&cluster, &due.range, points.gc, rate, &mut deleted_keys).await;
+            ledger.note_gc(&due, deleted_keys, result);
             // A long list of slow GC passes must not keep an urgent one waiting.
             if host.now() >= next_round {
                 break;
             }
         }
         reports.report(Task::Gc, ledger.last_error(now));
-        bound_history(&cluster, &mvcc, &ledger.history(now), config.history_bytes, &reports).await;
+        if bound_history(&cluster, &mvcc, &ledger.history(now), config.history_bytes, &reports).await {
+            // The cut has made garbage, and a short disk needs that space now.
+            next_round = host.now();
+        }
     }
 }
 
 /// Advances the history point if the history is larger than `max_bytes`, or if the disk is nearly full (E15). In the
 /// first case half of `max_bytes` stays, so that such cuts are rare. If the request fails, the task's next round
-/// repeats it.
+/// repeats it. Returns whether the store knows a later history point afterwards.
 async fn bound_history(
     cluster: &ClusterSession,
     mvcc: &Mvcc,
     history: &HistorySize,
     max_bytes: u64,
     reports: &Reports,
-) {
+) -> bool {
     let bytes = history.bytes();
     mvcc.metrics().history_bytes.set(bytes as i64);
     let points = mvcc.safe_points();
@@ -86,13 +88,18 @@ async fn bound_history(
     } else if bytes > max_bytes {
         (history.point_for(max_bytes / 2), "it is above etcd.history-bytes")
     } else {
-        return;
+        return false;
     };
-    let Some(point) = point.filter(|point| *point > points.oldest_kept()) else { return };
-    if cluster.oracle().advance_history(point).await.is_ok() {
-        mvcc.metrics().history_cuts.inc();
-        info!(reports.logger, "the history of the etcd port is cut"; "reason" => reason, "oldest" => point.get());
+    let Some(point) = point.filter(|point| *point > points.oldest_kept()) else { return false };
+    if cluster.oracle().advance_history(point).await.is_err() {
+        return false;
     }
+    mvcc.metrics().history_cuts.inc();
+    info!(reports.logger, "the history of the etcd port is cut"; "reason" => reason, "oldest" => point.get());
+    if let Ok(later) = cluster.safe_points().await {
+        mvcc.learn(later);
+    }
+    mvcc.safe_points().oldest_kept() > points.oldest_kept()
 }
 
 /// Returns all regions that the store leads.

@@ -5,15 +5,17 @@
 //! A write is *ripe* when the GC safe point has passed it. Only then can a GC pass delete the version that the write
 //! has replaced. The keys of the etcd port keep their versions longer, back to the *history point*. The versions that
 //! only this point keeps are the *history*. A *life time* is `gc.life-time`.
+//!
+//! As a rule a pass waits until it pays. Where space is *scarce*, because a disk is short or a quota is nearly used,
+//! these keys get a pass at each new safe point or history point that may free some of them.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use layer::{Led, Space};
 use mvcc::history::HistorySize;
-use types::{RegionDescriptor, RegionId, Timestamp};
+use types::{KeyRange, RegionId, SafePoints, Timestamp, planted};
 
 use crate::error::Error;
 
@@ -35,9 +37,20 @@ pub struct Ledger {
 /// A region that needs a GC pass.
 #[derive(Clone, Debug)]
 pub struct Due {
-    pub region: Arc<RegionDescriptor>,
+    pub region: RegionId,
+    /// The stored keys of the pass: all of the region, or those whose space is scarce.
+    pub range: KeyRange,
+    pub points: SafePoints,
     /// Whether a quarter of the region's keys or bytes may be garbage.
     pub is_urgent: bool,
+}
+
+/// A GC pass that has reached its end.
+struct Pass {
+    range: KeyRange,
+    points: SafePoints,
+    /// Whether it has left versions that only the history point keeps.
+    has_history: bool,
 }
 
 /// A count of writes, all of them committed at or before a timestamp.
@@ -74,6 +87,8 @@ struct Account {
     history: HistorySize,
     /// The bytes of that history which the history point has passed since then, so that a GC pass can delete them.
     freed_bytes: u64,
+    /// The last pass, which may have read only a part of the region.
+    last_pass: Option<Pass>,
 }
 
 impl Ledger {
@@ -110,39 +125,56 @@ impl Ledger {
     /// Returns the regions that need a GC pass, among those that were noted at `now`. Urgent regions come first, unless
     /// their last GC pass has failed. Among the regions that have had no pass, the highest id comes first: such a
     /// region is young, and a split may have given it the garbage of a busy region.
-    pub fn due(&mut self, now: Timestamp, safe_point: Timestamp, space: impl Fn(RegionId) -> Space) -> Vec<Due> {
+    pub fn due(
+        &mut self,
+        now: Timestamp,
+        points: SafePoints,
+        space: impl Fn(RegionId) -> Space,
+        scarce_part: impl Fn(RegionId) -> Option<KeyRange>,
+    ) -> Vec<Due> {
         let life_time = self.life_time;
         self.accounts.retain(|_, account| now.since(account.seen_at) <= life_time.saturating_mul(LIVES_REMEMBERED));
         let mut due = Vec::new();
-        for account in self.accounts.values_mut().filter(|account| account.seen_at == now) {
-            account.ripen(safe_point);
+        for (&region, account) in self.accounts.iter_mut().filter(|(_, account)| account.seen_at == now) {
+            account.ripen(points.gc);
             let writes = account.ripe_writes - account.collected_writes;
             let has_freed = account.freed_bytes > 0;
-            let is_urgent = writes.saturating_mul(4) >= account.keys
-                || has_freed && 4 * account.freed_bytes >= space(account.led.region.id).bytes;
+            let is_urgent =
+                writes.saturating_mul(4) >= account.keys || has_freed && 4 * account.freed_bytes >= space(region).bytes;
             let rest = account.keys as f64 / KEYS_PER_LIFE * life_time.as_secs_f64();
             let has_rested = account.collected_at.is_none_or(|at| now.since(at).as_secs_f64() >= rest);
-            let region = &account.led.region;
             let has_failed = account.failures.is_some();
-            if (writes > 0 || has_freed) && (is_urgent || has_rested || has_failed || needs_no_rest(space(region.id))) {
-                let order = (!is_urgent || has_failed, account.tried_at, Reverse(region.id));
-                due.push((order, Due { region: Arc::clone(region), is_urgent }));
-            }
+            let pays =
+                (writes > 0 || has_freed) && (is_urgent || has_rested || has_failed || has_long_values(space(region)));
+            let range = if pays {
+                Some(account.led.region.range.clone())
+            } else if account.may_have_garbage() && !planted!("scarce-keys-rest") {
+                scarce_part(region).filter(|part| account.has_news_in(part, points))
+            } else {
+                None
+            };
+            let is_urgent = is_urgent && pays;
+            let order = (!is_urgent || has_failed, account.tried_at, Reverse(region));
+            due.extend(range.map(|range| (order, Due { region, range, points, is_urgent })));
         }
         due.sort_by_key(|(order, _)| *order);
         due.into_iter().map(|(_, due)| due).collect()
     }
 
-    /// Notes the result of a GC pass. `Ok(Some(…))` means that the pass has reached the region's end, and has the
-    /// history that stays.
-    pub fn note_gc(&mut self, region: RegionId, deleted_keys: u64, result: Result<Option<HistorySize>, Error>) {
-        let Some(account) = self.accounts.get_mut(&region) else { return };
+    /// Notes the result of a GC pass. `Ok(Some(…))` means that the pass has reached its end, and has the history that
+    /// stays.
+    pub fn note_gc(&mut self, due: &Due, deleted_keys: u64, result: Result<Option<HistorySize>, Error>) {
+        let Some(account) = self.accounts.get_mut(&due.region) else { return };
         account.own_writes += deleted_keys;
         account.keys = account.keys.saturating_sub(deleted_keys);
         account.tried_at = Some(account.seen_at);
         if let Ok(Some(history)) = &result {
-            (account.history, account.freed_bytes) = (history.clone(), 0);
-            (account.collected_writes, account.collected_at) = (account.ripe_writes, account.tried_at);
+            let has_history = history.bytes() > 0;
+            account.last_pass = Some(Pass { range: due.range.clone(), points: due.points, has_history });
+            if due.range == account.led.region.range {
+                (account.history, account.freed_bytes) = (history.clone(), 0);
+                (account.collected_writes, account.collected_at) = (account.ripe_writes, account.tried_at);
+            }
         }
         let failures = account.failures.as_ref().map_or(0, |(count, _)| *count);
         account.failures = result.err().map(|error| (failures.saturating_add(1), error.to_string()));
@@ -162,11 +194,11 @@ impl Ledger {
     }
 }
 
-/// Returns whether even a few writes are worth a GC pass at once. They are on a nearly full disk, and where long values
-/// take a quarter of the region's bytes. A write does not show the size of the value that it replaces, so a few writes
-/// may free that quarter. And the pass is cheap there, because it does not read the long values.
-fn needs_no_rest(space: Space) -> bool {
-    space.is_disk_short || space.default_bytes > space.bytes / 4
+/// Returns whether long values take a quarter of a region's bytes. Even a few writes are then worth a GC pass at once:
+/// a write does not show the size of the value that it replaces, so a few writes may free that quarter. And the pass is
+/// cheap, because it does not read the long values.
+fn has_long_values(space: Space) -> bool {
+    space.default_bytes > space.bytes / 4
 }
 
 impl Account {
@@ -188,6 +220,7 @@ impl Account {
             failures: None,
             history: HistorySize::default(),
             freed_bytes: 0,
+            last_pass: None,
         }
     }
 
@@ -217,6 +250,21 @@ impl Account {
         (self.led, self.seen_at) = (led, now);
     }
 
+    /// Returns whether the region has writes or history that no pass over all its keys has dealt with.
+    fn may_have_garbage(&self) -> bool {
+        self.latest.writes > self.collected_writes || self.freed_bytes > 0
+    }
+
+    /// Returns whether a pass over a part of the region may delete more at these points than the last pass did. The
+    /// counts of ripe writes cannot tell: beside steady writes, they rise only at every second safe point.
+    fn has_news_in(&self, part: &KeyRange, points: SafePoints) -> bool {
+        let Some(last) = self.last_pass.as_ref().filter(|last| last.range.encloses(part)) else {
+            return points.gc != Timestamp::ZERO;
+        };
+        let has_ripened = last.points.gc < points.gc && last.points.gc < self.latest.at;
+        has_ripened || last.has_history && last.points.oldest_kept() < points.oldest_kept()
+    }
+
     fn ripen(&mut self, safe_point: Timestamp) {
         for mark in [self.next, self.latest] {
             if mark.at <= safe_point {
@@ -228,7 +276,9 @@ impl Account {
 
 #[cfg(test)]
 mod tests {
-    use types::{KeyRange, RegionEpoch, Term};
+    use std::sync::Arc;
+
+    use types::{RegionDescriptor, RegionEpoch, Term};
 
     use super::*;
 
@@ -243,6 +293,18 @@ mod tests {
         version: u64,
         written_keys: u64,
         space: Space,
+        scarce_part: Option<KeyRange>,
+        /// The history point, and the bytes that each pass leaves to it.
+        history: Option<(Timestamp, u64)>,
+    }
+
+    fn points(gc: Timestamp) -> SafePoints {
+        SafePoints { gc, txn: gc, ..SafePoints::default() }
+    }
+
+    /// A pass over all of region 1.
+    fn whole() -> Due {
+        Due { region: RegionId(1), range: KeyRange::all(), points: SafePoints::default(), is_urgent: false }
     }
 
     impl Rounds {
@@ -255,6 +317,8 @@ mod tests {
                 version: 1,
                 written_keys: 0,
                 space: Space { bytes: 100 << 20, ..Space::default() },
+                scarce_part: None,
+                history: None,
             };
             assert_eq!(rounds.until_due(0), Some((2, false)));
             rounds
@@ -263,17 +327,27 @@ mod tests {
         /// Runs rounds with `writes` writes in each, until the region is due, and then notes a GC pass. Returns the
         /// number of that round, and whether the region was urgent.
         fn until_due(&mut self, writes: u64) -> Option<(u32, bool)> {
-            (1..500).find_map(|round| {
-                (self.now, self.written_keys) = (self.now.plus(LIFE), self.written_keys + writes);
-                let epoch = RegionEpoch { conf_ver: 1, version: self.version };
-                let region = RegionDescriptor { id: RegionId(1), range: KeyRange::all(), epoch, peers: Vec::new() };
-                let led =
-                    Led { region: Arc::new(region), term: self.term, keys: KEYS, written_keys: self.written_keys };
-                self.ledger.note(vec![led], self.now);
-                let due = self.ledger.due(self.now, self.now.minus(LIFE), |_| self.space).pop()?;
-                self.ledger.note_gc(due.region.id, 0, Ok(Some(HistorySize::default())));
-                Some((round, due.is_urgent))
-            })
+            (1..500).find_map(|round| Some((round, self.round(writes)?.is_urgent)))
+        }
+
+        /// Runs one round, and returns its GC pass.
+        fn round(&mut self, writes: u64) -> Option<Due> {
+            (self.now, self.written_keys) = (self.now.plus(LIFE), self.written_keys + writes);
+            let epoch = RegionEpoch { conf_ver: 1, version: self.version };
+            let region = RegionDescriptor { id: RegionId(1), range: KeyRange::all(), epoch, peers: Vec::new() };
+            let led = Led { region: Arc::new(region), term: self.term, keys: KEYS, written_keys: self.written_keys };
+            self.ledger.note(vec![led], self.now);
+            self.look()
+        }
+
+        /// Looks for a GC pass at the present points, and notes its end.
+        fn look(&mut self) -> Option<Due> {
+            let points = SafePoints { history: self.history.map(|(point, _)| point), ..points(self.now.minus(LIFE)) };
+            let due = self.ledger.due(self.now, points, |_| self.space, |_| self.scarce_part.clone()).pop()?;
+            let mut history = HistorySize::default();
+            history.add(self.history.map(|(_, bytes)| proto::txn::HistoryPart { until_ts: points.gc.0, bytes }));
+            self.ledger.note_gc(&due, 0, Ok(Some(history)));
+            Some(due)
         }
     }
 
@@ -287,7 +361,7 @@ mod tests {
     #[test]
     fn the_deletes_of_gc_make_no_region_due() {
         let mut rounds = Rounds::new();
-        rounds.ledger.note_gc(RegionId(1), KEYS / 2, Ok(Some(HistorySize::default())));
+        rounds.ledger.note_gc(&whole(), KEYS / 2, Ok(Some(HistorySize::default())));
         rounds.written_keys += KEYS / 2;
         assert_eq!(rounds.until_due(0), None);
         // The region's size has not been measured again, but it has only half of its keys.
@@ -310,18 +384,47 @@ mod tests {
     }
 
     #[test]
-    fn a_few_writes_do_not_wait_beside_long_values_or_on_a_short_disk() {
+    fn a_few_writes_do_not_wait_beside_long_values() {
         let space = Rounds::new().space;
-        for space in [Space { default_bytes: 26 << 20, ..space }, Space { is_disk_short: true, ..space }] {
-            let mut rounds = Rounds { space, ..Rounds::new() };
-            assert_eq!(rounds.until_due(0), None);
-            rounds.written_keys += 1;
-            assert_eq!(rounds.until_due(0), Some((2, false)));
-            rounds.term = Term(8);
-            assert_eq!(rounds.until_due(0), Some((2, false)));
-        }
+        let mut rounds = Rounds { space: Space { default_bytes: 26 << 20, ..space }, ..Rounds::new() };
+        assert_eq!(rounds.until_due(0), None);
+        rounds.written_keys += 1;
+        assert_eq!(rounds.until_due(0), Some((2, false)));
+        rounds.term = Term(8);
+        assert_eq!(rounds.until_due(0), Some((2, false)));
         let mut rounds = Rounds { space: Space { default_bytes: 24 << 20, ..space }, ..Rounds::new() };
         assert_eq!(rounds.until_due(1), Some((143, false)));
+    }
+
+    #[test]
+    fn scarce_keys_get_one_pass_at_each_safe_point_until_their_last_write_is_ripe() {
+        for part in [KeyRange::prefix("shop/"), KeyRange::all()] {
+            let mut rounds = Rounds { scarce_part: Some(part.clone()), ..Rounds::new() };
+            assert!((0..3).all(|_| rounds.round(0).is_none()), "a region without writes is not read");
+            for writes in [1, 1, 1, 0] {
+                assert_eq!(rounds.round(writes).map(|due| due.range), Some(part.clone()));
+                assert!(rounds.look().is_none());
+            }
+            assert!(rounds.round(0).is_none());
+        }
+    }
+
+    #[test]
+    fn scarce_keys_get_a_pass_at_each_history_point_while_they_have_a_history() {
+        let mut rounds = Rounds { scarce_part: Some(KeyRange::prefix("etcd/k/shop/")), ..Rounds::new() };
+        rounds.history = Some((Timestamp(1), 100));
+        assert!(rounds.round(1).is_some() && rounds.round(0).is_some() && rounds.round(0).is_none());
+        for (point, left_bytes, has_pass) in [(2, 50, true), (3, 0, true), (4, 0, false)] {
+            rounds.history = Some((Timestamp(point), left_bytes));
+            assert_eq!(rounds.look().is_some(), has_pass, "at {point}");
+        }
+    }
+
+    #[test]
+    fn a_pass_over_scarce_keys_does_not_replace_that_of_their_region() {
+        let mut rounds = Rounds { scarce_part: Some(KeyRange::prefix("shop/")), ..Rounds::new() };
+        let is_whole = |due: Due| due.range == KeyRange::all();
+        assert_eq!((1..500).find(|_| rounds.round(1).is_some_and(is_whole)), Some(143));
     }
 
     #[test]
@@ -333,19 +436,19 @@ mod tests {
             Led { region: Arc::new(region), term: Term(6), keys, written_keys: 0 }
         };
         let order = |ledger: &mut Ledger| -> Vec<u64> {
-            ledger.due(now, now, |_| Space::default()).iter().map(|due| due.region.id.0).collect()
+            ledger.due(now, points(now), |_| Space::default(), |_| None).iter().map(|due| due.region.0).collect()
         };
         ledger.note(vec![led(1, 0), led(2, KEYS)], now);
         assert_eq!(order(&mut ledger), [1, 2]);
-        ledger.note_gc(RegionId(1), 0, Err(Error::aborted("damage")));
+        ledger.note_gc(&whole(), 0, Err(Error::aborted("damage")));
         assert_eq!((order(&mut ledger), ledger.last_error(now)), (vec![2, 1], None));
-        ledger.note_gc(RegionId(1), 0, Err(Error::aborted("damage")));
+        ledger.note_gc(&whole(), 0, Err(Error::aborted("damage")));
         assert_eq!(
             ledger.last_error(now).as_deref(),
             Some("the last 2 GC passes of region 1 have failed: transaction aborted: damage")
         );
         assert_eq!(ledger.last_error(now.next()), None, "another store leads the region");
-        ledger.note_gc(RegionId(1), 0, Ok(Some(HistorySize::default())));
+        ledger.note_gc(&whole(), 0, Ok(Some(HistorySize::default())));
         assert_eq!((order(&mut ledger), ledger.last_error(now)), (vec![2], None));
     }
 }

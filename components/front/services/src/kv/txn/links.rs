@@ -10,7 +10,7 @@ use mvcc::{Answer, Mvcc, Request};
 use region::Role;
 use routes::Seek;
 use store::{LayerHandle, StoreHandle};
-use types::{Peer, RegionDescriptor, RegionId, StoreId};
+use types::{KeyRange, Peer, RegionDescriptor, RegionId, StoreId};
 
 use crate::kv::moves::ask;
 
@@ -74,5 +74,9 @@ impl Links<Mvcc> for StoreLinks {
 
     fn scarce_bytes(&self) -> Option<u64> {
         self.store.scarce_bytes()
+    }
+
+    fn scarce_part(&self, region: RegionId) -> Option<KeyRange> {
+        self.store.scarce_part(region)
     }
 }
