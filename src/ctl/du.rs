@@ -52,7 +52,7 @@ pub async fn run(
         // The table has the flags of `ctl quota`, which takes escapes.
         let keys = if output.keys == Notation::Hex { Notation::Hex } else { Notation::Escaped };
         parts.push(super::auth::quota_table(&usage.quotas, keys));
-        notes.push("USED and QUOTA count one replica, with old versions.".to_owned());
+        notes.push("USED and QUOTA count one replica. Near its quota, USED has only the old versions that the GC safe point keeps.".to_owned());
     }
     parts.extend([stores(&usage.stores), notes.join("\n")]);
     output.show(&answer, || parts.join("\n\n"))?;

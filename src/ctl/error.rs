@@ -239,11 +239,11 @@ impl CtlError {
             },
             // This refusal names its stores only in words.
             Self::Client(ClientError::DiskFull { .. }) => {
-                vec![Remedy::DeleteKeys { prefix: String::new() }, Remedy::inspect(Kind::DiskFull.page())]
+                vec![Remedy::delete_any_keys(), Remedy::inspect(Kind::DiskFull.page())]
             }
             Self::Txn(txn::Error::Request(RequestError::DiskFull { stores, .. })) => {
                 let free = |store: &StoreId| Remedy::FreeSpace { store: Some(*store), bytes: Remedy::SOME_SPACE_BYTES };
-                stores.iter().map(free).chain([Remedy::DeleteKeys { prefix: String::new() }]).collect()
+                stores.iter().map(free).chain([Remedy::delete_any_keys()]).collect()
             }
             _ => Vec::new(),
         }

@@ -1,9 +1,10 @@
 //! `raftyard ctl user`, `role`, `auth` and `quota`: the policy of a cluster (J5).
 //!
-//! Reading order: `args`, this file, `scope`, `show`, `password`.
+//! Reading order: `args`, this file, `scope`, `prefix`, `show`, `password`.
 
 mod args;
 pub mod password;
+mod prefix;
 mod scope;
 mod show;
 
@@ -100,6 +101,9 @@ async fn apply(args: &CtlArgs, cluster: &AdminClient, output: Output, changes: &
     let is_copied = !matches!(first, Change::Enable { .. } | Change::Disable);
     if is_copied && cluster.gc_state().await.is_ok_and(|state| state.standby.is_some()) {
         tell("this cluster is a standby, and gets the users and quotas of its primary: make the change there");
+    }
+    if let Change::SetQuota { prefix, .. } = first {
+        prefix::tell_of_slip(args, cluster, &prefix.0).await;
     }
     let answer = json!({ "enabled": state.policy.enabled, "revision": state.policy.revision });
     output.show(&answer, || match first {

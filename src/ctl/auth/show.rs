@@ -27,7 +27,7 @@ pub fn object(AuthState { policy, late_stores, quotas }: &AuthState) -> Value {
         let grants = Vec::from_iter(arguments(grants, Notation::Hex).into_iter().map(grant));
         json!({ "name": name, "grants": grants })
     };
-    let quota = |QuotaUsage { prefix, quota, used_bytes }: &QuotaUsage| json!({ "prefix": Notation::Hex.show(&prefix.0), "bytes": quota.bytes, "used_bytes": used_bytes, "is_full": quota.is_full });
+    let quota = |QuotaUsage { prefix, quota, used_bytes, .. }: &QuotaUsage| json!({ "prefix": Notation::Hex.show(&prefix.0), "bytes": quota.bytes, "used_bytes": used_bytes, "is_full": quota.is_full });
     json!({
         "quotas": Vec::from_iter(quotas.iter().map(quota)),
         "enabled": policy.enabled, "revision": policy.revision, "late_stores": late_stores, "spaces": policy.spaces,
@@ -49,7 +49,7 @@ pub fn all(AuthState { policy, late_stores, quotas: limits }: &AuthState, keys: 
 
 pub fn quotas(all: &[QuotaUsage], keys: Notation) -> String {
     let row = |usage: &QuotaUsage| {
-        let QuotaUsage { prefix, quota, used_bytes } = usage;
+        let QuotaUsage { prefix, quota, used_bytes, .. } = usage;
         let state = match (quota.is_full, usage.is_near()) {
             (true, _) => "FULL",
             (_, true) => "nearly full",

@@ -87,12 +87,13 @@ pub async fn check_quotas(
         Err(AskError::Refused { status: 501, .. }) => AuthState::default(),
         state => state?,
     };
-    for QuotaUsage { prefix, quota, used_bytes } in &state.quotas {
+    for QuotaUsage { prefix, quota, used_bytes, .. } in &state.quotas {
         let part = KeyRange::prefix(&prefix.0).intersect(range);
         if part.is_empty() {
             continue;
         }
-        let (keys, remedy) = (NamedPrefix(&prefix.0), "run `raftyard ctl quota remove --prefix PREFIX` for it first");
+        let keys = NamedPrefix(&prefix.0);
+        let remedy = format!("{} first", keys.remove_quota());
         if quota.is_full {
             return Err(CtlError::Usage(format!("{keys} has used its quota, and would refuse the restore: {remedy}")));
         }

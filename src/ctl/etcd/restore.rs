@@ -214,10 +214,9 @@ impl Run<'_> {
             etcd_port::has_keys_in(&keys) && self.file.bytes_in(&keys) >= quota.bytes
         };
         if let Some((prefix, _)) = present.quotas.iter().find(is_exceeded) {
-            return Err(CtlError::NotRestored(format!(
-                "it has more than the quota of {}: run `raftyard ctl quota remove --prefix PREFIX` for it first",
-                NamedPrefix(&prefix.0)
-            )));
+            let keys = NamedPrefix(&prefix.0);
+            let remedy = keys.remove_quota();
+            return Err(CtlError::NotRestored(format!("it has more than the quota of {keys}: {remedy} first")));
         }
         // The coordinator's leader makes the same change later. No grant of the file depends on the prefix of leases.
         if let Some(Err(error)) =

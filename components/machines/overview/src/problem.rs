@@ -13,6 +13,7 @@ mod growth;
 mod isolation;
 mod kind;
 mod outage;
+mod quotas;
 mod regions;
 mod repairs;
 mod rights;

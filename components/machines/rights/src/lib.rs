@@ -31,7 +31,7 @@ pub use self::policy::{
     DEFAULT_SPACE, ETCD_KEYS, Grant, HOLD, Key, MONITOR, Policy, Quota, ROOT, Right, SPACES, Scope, User, etcd_range,
     named_space_of,
 };
-pub use self::quota::{FullPrefixes, MAX_QUOTAS, MIN_QUOTA_BYTES, NamedPrefix, QUOTA_EXCEEDED, QuotaUsage};
+pub use self::quota::{FullPrefixes, MAX_QUOTAS, MIN_QUOTA_BYTES, NamedPrefix, QUOTA_EXCEEDED, QuotaUsage, Used};
 pub use self::refusal::{DENIED, Refusal};
 pub use self::rules::{Rights, Rules};
 pub use self::secret::{Password, Secret};

@@ -68,7 +68,7 @@ pub struct User {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Quota {
-    /// For one replica, with old versions.
+    /// For one replica, with the old versions that the GC safe point keeps.
     pub bytes: u64,
     /// Whether puts are refused. The coordinator's leader sets this by its measurements.
     pub is_full: bool,

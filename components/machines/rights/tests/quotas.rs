@@ -30,6 +30,26 @@ fn a_put_is_refused_exactly_below_the_full_prefixes() {
 }
 
 #[test]
+fn a_refusal_names_a_step_for_its_user_and_the_command_for_its_prefix() {
+    let refusal = |prefix: &str, lease_prefix: Option<&str>| {
+        let quotas = [(key(prefix), Quota { bytes: 1024, is_full: true, since: 0 })].into();
+        let policy = Policy { quotas, lease_prefix: lease_prefix.map(str::to_owned), ..Policy::default() };
+        Rules::new(policy).full_prefixes().check(prefix.as_bytes()).unwrap_err()
+    };
+    for (prefix, lease_prefix, wait, flags) in [
+        ("shop/", None, "in a few seconds", "--prefix shop/"),
+        ("a b", Some(LEASES), "gc.life-time", "--prefix 'a b'"),
+        ("etcd/k//shop/", Some(LEASES), "gc.life-time", "--etcd --prefix /shop/"),
+        ("etcd/k/", Some(LEASES), "gc.life-time", "--etcd --prefix ''"),
+        (&format!("etcd/k/{}", "a".repeat(4000)), Some(LEASES), "gc.life-time", "--etcd --prefix PREFIX"),
+    ] {
+        let said = refusal(prefix, lease_prefix);
+        assert!(said.contains("delete keys there") && said.contains(wait) && !said.contains("compact"), "{said}");
+        assert!(said.contains(&format!("`raftyard ctl quota set {flags} SIZE`")) && said.len() < 1024, "{said}");
+    }
+}
+
+#[test]
 fn a_quota_has_bounds_and_only_a_larger_one_opens_its_prefix() {
     let mut server = Server::new(None);
     let set = |prefix: &str, bytes| Change::SetQuota { prefix: key(prefix), bytes };

@@ -47,6 +47,8 @@ enum Act {
     },
     DeleteKeys {
         prefix: String,
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        etcd: bool,
     },
     Wait {
         #[serde(rename = "for")]
@@ -96,7 +98,7 @@ impl From<Remedy> for Fields {
             Remedy::FreeSpace { store, bytes } => Act::FreeSpace { store: Store::of(store), bytes },
             Remedy::RepairLink { stores } => Act::RepairLink { stores: stores.into_iter().map(StoreId::get).collect() },
             Remedy::AddServer { labels, new_label } => Act::AddServer { labels, new_label },
-            Remedy::DeleteKeys { prefix } => Act::DeleteKeys { prefix },
+            Remedy::DeleteKeys { prefix, is_etcd } => Act::DeleteKeys { prefix, etcd: is_etcd },
             Remedy::Wait { what, left, within } => Act::Wait { what, left, within_seconds: within.as_secs() },
             Remedy::Inspect { page } => Act::Inspect { page },
         };
@@ -120,7 +122,7 @@ impl From<Received> for Remedy {
             Act::FreeSpace { store, bytes } => Self::FreeSpace { store: store.id(), bytes },
             Act::RepairLink { stores } => Self::RepairLink { stores: stores.into_iter().map(StoreId).collect() },
             Act::AddServer { labels, new_label } => Self::AddServer { labels, new_label },
-            Act::DeleteKeys { prefix } => Self::DeleteKeys { prefix },
+            Act::DeleteKeys { prefix, etcd } => Self::DeleteKeys { prefix, is_etcd: etcd },
             Act::Wait { what, left, within_seconds } => {
                 Self::Wait { what, left, within: Duration::from_secs(within_seconds) }
             }

@@ -58,8 +58,9 @@ pub enum Remedy {
     /// Start a new server with an empty data directory, and at least these labels. It also needs the label with the
     /// key `new_label`, with a value that no other store has.
     AddServer { labels: BTreeMap<String, String>, new_label: Option<String> },
-    /// Delete keys with this prefix, if they are not wanted. That cannot be undone.
-    DeleteKeys { prefix: String },
+    /// Delete keys with this prefix, if they are not wanted. That cannot be undone. With `is_etcd`, these are keys of
+    /// the etcd port, and the prefix is the one that its clients see.
+    DeleteKeys { prefix: String, is_etcd: bool },
     /// Wait for something. Within the time, `left` falls, or the problem ends or gets another remedy.
     Wait { what: String, left: u64, within: Duration },
     /// Read a page of the documentation, such as `docs/failures.md#recover`: the product knows no step.
@@ -93,6 +94,11 @@ impl Remedy {
     pub fn add_server(labels: BTreeMap<String, String>, isolation_level: &str) -> Self {
         let is_lacking = !isolation_level.is_empty() && !labels.contains_key(isolation_level);
         Self::AddServer { labels, new_label: is_lacking.then(|| isolation_level.to_owned()) }
+    }
+
+    /// The delete of any keys that are not wanted.
+    pub const fn delete_any_keys() -> Self {
+        Self::DeleteKeys { prefix: String::new(), is_etcd: false }
     }
 
     /// A wait. `what` completes the words "wait for".

@@ -62,8 +62,14 @@ impl fmt::Display for Remedy {
                 let needs = Vec::from_iter(given.into_iter().chain(new)).join(" and ");
                 if needs.is_empty() { f.write_str("add a store") } else { write!(f, "add a store with {needs}") }
             }
-            Self::DeleteKeys { prefix } if prefix.is_empty() => f.write_str("delete them"),
-            Self::DeleteKeys { prefix } => write!(f, "delete those with the prefix {prefix:?}"),
+            Self::DeleteKeys { prefix, is_etcd } => {
+                let port = if *is_etcd { " at the etcd port" } else { "" };
+                if prefix.is_empty() {
+                    write!(f, "delete them{port}")
+                } else {
+                    write!(f, "delete those with the prefix {prefix:?}{port}")
+                }
+            }
             Self::Wait { what, left: ..=1, .. } => write!(f, "wait for {what}"),
             Self::Wait { what, left, .. } => write!(f, "wait for {what} ({left} are left)"),
             Self::Inspect { page } => write!(f, "see {page}"),

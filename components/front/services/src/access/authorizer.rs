@@ -145,7 +145,12 @@ impl Authorizer {
         let used = self.0.used_bytes.lock();
         let quotas = rules.policy().quotas.iter();
         quotas
-            .map(|(prefix, &quota)| QuotaUsage { prefix: prefix.clone(), quota, used_bytes: used.get(prefix).copied() })
+            .map(|(prefix, &quota)| QuotaUsage {
+                prefix: prefix.clone(),
+                quota,
+                used_bytes: used.get(prefix).copied(),
+                waiting_bytes: 0,
+            })
             .collect()
     }
 

@@ -1,19 +1,18 @@
-//! Rights that a port does not enforce, users at the end of their shares, and prefixes at the end of their quotas.
+//! Rights that a port does not enforce, and users at the end of their shares.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rights::{Holding, NamedPrefix, QuotaUsage};
+use rights::Holding;
 use types::frozen_words::held;
-use types::units::Size;
 
-use super::{Kind, NAMED, Problem, agree, capital, name};
+use super::{Kind, Problem, agree, name, quotas};
 use crate::answers::OpenPorts;
 use crate::poll::Poll;
 
 pub(super) fn find(poll: &Poll) -> Vec<Problem> {
     let exposed =
         open_ports(poll, true).map(|(text, stores)| Problem::new(Kind::RightsUnenforced, text, []).of_stores(&stores));
-    shares(poll).into_iter().chain(quotas(poll)).chain(exposed).collect()
+    shares(poll).into_iter().chain(quotas::find(poll)).chain(exposed).collect()
 }
 
 pub(super) fn notice(poll: &Poll) -> Option<String> {
@@ -28,26 +27,6 @@ fn open_ports(poll: &Poll, is_problem: bool) -> Option<(String, BTreeSet<u64>)> 
     let text =
         format!("Rights are on, but {who} {has} no TLS: each caller of the main port and the status port is root.");
     (!stores.is_empty()).then_some((text, stores))
-}
-
-fn quotas(poll: &Poll) -> impl Iterator<Item = Problem> {
-    // A former leader may still tell its last measurement.
-    let told = poll.probes.answers.values().filter(|now| !now.quotas.is_empty()).max_by_key(|now| now.policy_revision);
-    told.into_iter().flat_map(|now| &now.quotas).take(NAMED).map(|QuotaUsage { prefix, quota, used_bytes }| {
-        let keys = capital(&NamedPrefix(&prefix.0).to_string());
-        let (used, size) = (Size(used_bytes.unwrap_or(0)), Size(quota.bytes));
-        let (kind, state) = match quota.is_full {
-            true => (Kind::QuotaFull, format!("takes no puts: it has {used}, and its quota is {size}")),
-            false => (Kind::QuotaNearlyFull, format!("has {used} of its quota of {size}")),
-        };
-        let is_etcd = prefix.0.starts_with(rights::ETCD_KEYS);
-        let (flag, history) = if is_etcd { (" --etcd", " Then run `etcdctl compact REVISION`.") } else { ("", "") };
-        let text = format!(
-            "{keys} {state}. Raise the quota with `raftyard ctl quota set{flag} --prefix PREFIX SIZE`, or let its application delete keys.{history} \
-             Deleted keys count until GC and a compaction; `raftyard ctl compact{flag} --prefix PREFIX` runs both."
-        );
-        Problem::new(kind, text, [])
-    })
 }
 
 fn shares(poll: &Poll) -> Vec<Problem> {

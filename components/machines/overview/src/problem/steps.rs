@@ -50,7 +50,7 @@ pub(super) fn space(poll: &Poll, stores: &BTreeSet<u64>) -> Vec<Remedy> {
     // Replicas that have a place may still stay, so a wait would promise too much.
     remedies.extend(new_server(poll, regions, |_, store| is_lacking(store)));
     // A standby takes no deletes.
-    remedies.extend(poll.standby.is_none().then(|| Remedy::DeleteKeys { prefix: String::new() }));
+    remedies.extend(poll.standby.is_none().then(Remedy::delete_any_keys));
     remedies
 }
 

@@ -1,4 +1,5 @@
 #![allow(clippy::unwrap_used)]
+mod quotas;
 mod remedies;
 
 use serde_json::{Value, json};

@@ -69,7 +69,7 @@ fn each_remedy_has_its_json_and_its_words() {
             json!({ "do": "add-server", "labels": { "zone": "a" }, "new_label": "host" }),
         ),
         (
-            Remedy::DeleteKeys { prefix: String::new() },
+            Remedy::delete_any_keys(),
             json!({ "do": "delete-keys", "prefix": "", "if": "not-wanted", "irreversible": true }),
         ),
         (
