@@ -6,6 +6,7 @@
 //! - [`route`] takes a program's operation to the leader of its region, and retries it.
 //! - [`notices`] reads the watches of raw keys.
 //! - [`layers`] gives a member's layer its host: the way to the leaders, and tasks.
+//! - [`quotas`] measures the prefixes that have quotas, marks the full ones, and refuses their puts.
 //! - [`StaticNode`] opens a member of a static cluster from these parts.
 //!
 //! This crate must never choose an engine, read a real clock, draw random numbers or start a thread. Its caller gives
@@ -19,6 +20,7 @@ pub mod failure;
 pub mod layers;
 pub mod members;
 pub mod notices;
+pub mod quotas;
 pub mod route;
 pub mod serve;
 mod static_node;

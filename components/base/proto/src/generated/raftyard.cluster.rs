@@ -6,6 +6,9 @@ pub struct Prefixes {
     /// Plain keys.
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub prefixes: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// For each prefix, whether it is near its quota. The store then counts its keys, and reclaims their garbage.
+    #[prost(bool, repeated, tag = "3")]
+    pub are_near: ::prost::alloc::vec::Vec<bool>,
 }
 /// One size for each prefix of the question.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -17,13 +20,22 @@ pub struct PrefixSizes {
 pub mod prefix_sizes {
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Size {
-        /// The estimate for the parts of the prefix whose regions the store leads.
+        /// What the quota charges for the parts of the prefix whose regions the store leads.
         #[prost(uint64, tag = "1")]
         pub bytes: u64,
         /// The sum of CRC32(end) - CRC32(start) over these parts, modulo 2^32.
         /// It shows whether all answers cover the prefix.
         #[prost(fixed32, tag = "2")]
         pub cover: u32,
+        /// The rest of the engine's estimate: garbage, and the history of the etcd port.
+        #[prost(uint64, tag = "3")]
+        pub uncharged_bytes: u64,
+        /// The part of `bytes` that a later GC safe point will free.
+        #[prost(uint64, tag = "4")]
+        pub waiting_bytes: u64,
+        /// A part of a near prefix has no count yet, so `bytes` may be too high.
+        #[prost(bool, tag = "5")]
+        pub awaits_count: bool,
     }
 }
 /// What one store tells of its copy of the policy.

@@ -30,11 +30,4 @@ impl StoreHandle {
     pub fn is_disk_full_at(&self, store: StoreId) -> bool {
         if store == self.ident().store { self.disk().is_full } else { self.parts.disk.accounts().is_full_at(store) }
     }
-
-    /// A number that changes when a key is deleted in one of the regions of a range.
-    pub fn deletes_near(&self, range: &KeyRange) -> u64 {
-        let near = self.regions().into_iter().filter(|view| view.descriptor.range.overlaps(range));
-        let counters = near.filter_map(|view| self.parts.regions.flows().get(view.descriptor.id));
-        counters.map(|counters| counters.deleted_keys.get()).sum()
-    }
 }

@@ -111,7 +111,6 @@ impl Hosting {
         tokio::spawn(policy.clone().gossip());
         tokio::spawn(changes.clone().follow_record());
         tokio::spawn(changes.clone().follow_quotas());
-        tokio::spawn(policy.clone().reclaim());
         let routes = http::pd::routes(&services, None, guard.clone())
             .add_service(ClusterService::server(hosted.clone()))
             .add_service(PoliciesServer::new(changes.clone()))

@@ -378,7 +378,7 @@ async fn start(
     }
     local.set(&handle);
     hosted.attach(&handle);
-    policy.attach(&handle);
+    policy.attach(&handle, transactions.as_ref().map(|transactions| transactions.layer().layer().clone()));
     // After the store has asked the others for the policy, and before its ports serve clients (J18).
     policy.note_membership(&handle);
     // Before the store works: the first snapshot may already take keys away from a region.

@@ -12,7 +12,7 @@ use axum::http::{Method, Uri};
 use net::Security;
 use overview::answers::OpenPorts;
 use parking_lot::{Mutex, RwLock};
-use rights::{Caller, Holding, Key, Need, Policy, Port, QuotaUsage, Refusal, Rights, Rules, Shares};
+use rights::{Caller, Holding, Key, Need, Policy, Port, QuotaUsage, Refusal, Rights, Rules, Shares, Used};
 use slog::Logger;
 use tokio::sync::watch;
 use types::StoreId;
@@ -37,7 +37,7 @@ struct Parts {
     /// Whether any prefix has used up its quota. While none has, a put need not lock `rules` to check the quotas.
     has_full_prefix: AtomicBool,
     /// The measured size of each prefix that has a quota. Only the coordinator's leader has these sizes.
-    used_bytes: Mutex<BTreeMap<Key, u64>>,
+    used: Mutex<BTreeMap<Key, Used>>,
     removed_stores: RwLock<BTreeSet<StoreId>>,
     installed: Mutex<Instant>,
     security: Security,
@@ -62,7 +62,7 @@ impl Authorizer {
             is_member: AtomicBool::new(false),
             is_loopback: AtomicBool::new(false),
             has_full_prefix: AtomicBool::new(false),
-            used_bytes: Mutex::default(),
+            used: Mutex::default(),
             removed_stores: RwLock::default(),
             installed: Mutex::new(Instant::now()),
             security,
@@ -135,23 +135,16 @@ impl Authorizer {
     }
 
     /// Stores the last measured sizes of the prefixes with quotas. The map is empty if another store measures them.
-    pub fn set_used_bytes(&self, used_bytes: BTreeMap<Key, u64>) {
-        *self.0.used_bytes.lock() = used_bytes;
+    pub fn set_used(&self, used: BTreeMap<Key, Used>) {
+        *self.0.used.lock() = used;
     }
 
     /// Returns all quotas. Only the coordinator's leader knows how much of them is used.
     pub fn quotas(&self) -> Vec<QuotaUsage> {
         let rules = self.rules();
-        let used = self.0.used_bytes.lock();
+        let used = self.0.used.lock();
         let quotas = rules.policy().quotas.iter();
-        quotas
-            .map(|(prefix, &quota)| QuotaUsage {
-                prefix: prefix.clone(),
-                quota,
-                used_bytes: used.get(prefix).copied(),
-                waiting_bytes: 0,
-            })
-            .collect()
+        quotas.map(|(prefix, &quota)| QuotaUsage::new(prefix.clone(), quota, used.get(prefix).copied())).collect()
     }
 
     /// Returns a receiver that is notified of each new policy.

@@ -25,7 +25,6 @@ use super::limits::admission::{Admission, Ticket};
 use super::limits::answers::{Answers, Reservation};
 use super::limits::fairness::{Cost, Entry, Fairness, WindowSlot};
 use super::moves::KindCheck;
-use super::quotas;
 use super::raw::needs;
 use super::raw::plan::{Plan, RawRequest, RawResponse, Target};
 use super::txn::Transactions;
@@ -270,7 +269,7 @@ impl Evaluator {
         if let Request::Write(command) = &plan.request
             && let Some(rules) = self.authorizer.rules_with_full_prefix()
         {
-            quotas::check_raw(&rules, command)?;
+            node::quotas::check_raw(&rules, command)?;
         }
         Ok((header, plan, entry, ticket))
     }

@@ -20,7 +20,7 @@
 //!
 //! This module must never block one of the store's threads, or trust a size that a client says.
 //!
-//! Reading order: `grpc`, `service`, `evaluate` with `header`, `entry` and `quotas`, `raw`, `batch`, `txn`, `split`
+//! Reading order: `grpc`, `service`, `evaluate` with `header` and `entry`, `raw`, `batch`, `txn`, `split`
 //! with [`moves`], `unserved`; then `feed` with `streams`, `limits` and `forward`.
 
 mod batch;
@@ -32,7 +32,6 @@ mod grpc;
 mod header;
 mod limits;
 pub mod moves;
-mod quotas;
 mod raw;
 mod service;
 mod split;

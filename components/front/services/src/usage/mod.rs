@@ -1,14 +1,12 @@
-//! Measures what takes a store's disk space, for `ctl du` and for quotas.
+//! Measures what takes a store's disk space, for `ctl du`.
 //!
 //! Region sizes do not tell which application fills a disk, because regions do not follow prefixes. For example,
 //! `ctl du` asks each store for the space below `shop/`. The store seeks from one sub-prefix to the next, and asks the
 //! engine for the size of each. Such a pass over the keys is a *walk*. A walk reads the state engine directly, and so
 //! wakes no hibernating region.
 //!
-//! `walk` has the loops, `walker` keeps them from taking the time of requests, and `quotas` measures the prefixes that
-//! have a quota.
+//! `walk` has the loops, and `walker` keeps them from taking the time of requests.
 
-pub mod quotas;
 mod walk;
 mod walker;
 

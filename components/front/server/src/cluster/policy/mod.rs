@@ -15,8 +15,11 @@ use std::time::Duration;
 
 use client::PdClient;
 use coordinator::discovery::Hosted;
+use engine_rocks::Compression;
 use futures::future::join_all;
 use metadata::{PolicyRecord, PolicyStamp};
+use mvcc::Mvcc;
+use node::quotas::Meter;
 use parking_lot::Mutex;
 use proto::cluster::PolicyCopy;
 use rights::Policy;
@@ -29,6 +32,7 @@ use tonic::{Code, Status};
 use types::{StoreId, level};
 
 pub(super) use self::changes::Changes;
+use self::quotas::Measured;
 use super::hosting::Parts;
 use super::wire::GrpcWire;
 use crate::data_dir::policy as file;
@@ -47,8 +51,10 @@ const MAX_STRANGERS: usize = 8;
 pub(crate) struct PolicyKeeper {
     hosted: Hosted,
     authorizer: Authorizer,
-    /// From its opening on.
-    store: Arc<OnceLock<StoreHandle>>,
+    /// The store, from its opening on.
+    measured: Arc<OnceLock<Arc<Measured>>>,
+    /// Whether the state engine compresses its data.
+    compresses: bool,
     wire: GrpcWire,
     data_dir: PathBuf,
     store_names: Vec<String>,
@@ -86,7 +92,8 @@ impl PolicyKeeper {
         Ok(Self {
             hosted: hosted.clone(),
             authorizer: parts.authorizer.clone(),
-            store: Arc::default(),
+            measured: Arc::default(),
+            compresses: parts.config.state_engine.compression != Compression::None,
             wire: GrpcWire::new(parts.security.clone()),
             data_dir,
             store_names: parts.config.security.cert_server_cn.clone(),
@@ -99,8 +106,9 @@ impl PolicyKeeper {
         })
     }
 
-    pub(crate) fn attach(&self, store: &StoreHandle) {
-        self.store.get_or_init(|| store.clone());
+    pub(crate) fn attach(&self, store: &StoreHandle, layer: Option<Mvcc>) {
+        self.measured
+            .get_or_init(|| Arc::new(Measured { store: store.clone(), layer, meter: Meter::new(self.compresses) }));
     }
 
     fn copy(&self) -> PolicyRecord {

@@ -24,7 +24,6 @@ use crate::kv::evaluate::{Evaluator, InFlight};
 use crate::kv::header::{WrongCluster, request_header};
 use crate::kv::limits::answers::Reservation;
 use crate::kv::limits::fairness::Cost;
-use crate::kv::quotas;
 
 /// The timeout of a request whose client names no deadline. Without it, a TSO that does not answer would hold the
 /// request for ever.
@@ -124,7 +123,7 @@ impl Evaluator {
         if matches!(conditions.source, Source::Inner) {
             return None;
         }
-        let outcome = quotas::refusal(&rules, request)?;
+        let outcome = node::quotas::refusal(&rules, request)?;
         if let Err(error) = &outcome {
             InFlight::new(self, messages::describe(request).0).fail(error);
         }

@@ -13,7 +13,10 @@ use types::{RequestError, Timestamp};
 const SPREAD: Timestamp = Timestamp::from_parts(2000, 0);
 
 /// Refuses a raw write that puts a key below a full prefix.
-pub(super) fn check_raw(rules: &Rules, command: &Command) -> Result<(), RequestError> {
+///
+/// # Errors
+/// The refusal, which names the prefix and the way out.
+pub fn check_raw(rules: &Rules, command: &Command) -> Result<(), RequestError> {
     let put = |key: &[u8]| rules.full_prefixes().check(key).map_err(|reason| RequestError::Invalid { reason });
     match &command.kind {
         Some(command::Kind::Write(batch)) => batch.operations.iter().try_for_each(|operation| match &operation.kind {
@@ -27,7 +30,7 @@ pub(super) fn check_raw(rules: &Rules, command: &Command) -> Result<(), RequestE
 }
 
 /// Returns the outcome for a client's transactional request that a full prefix stops, or `None` if the request may run.
-pub(super) fn refusal(rules: &Rules, request: &Request) -> Option<Result<Answer, RequestError>> {
+pub fn refusal(rules: &Rules, request: &Request) -> Option<Result<Answer, RequestError>> {
     let check = |key: &[u8], start_ts| {
         // Key leases are like etcd's leases, and each one has a TTL record `r/…`. A keep-alive or a revoke rewrites
         // that record, and must work in a full prefix too. Otherwise leases would expire early, or could not be ended.
