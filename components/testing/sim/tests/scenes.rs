@@ -273,6 +273,13 @@ scenes! {
     walks_follow_each_other: 1;
     // A store sets no barrier for its long readers (T19).
     a_reader_takes_long: 1;
+    // A quota counts the history of the etcd port, which only root can compact (J21).
+    // A new leader closes a prefix before it has counted the keys (J21).
+    updates_leave_a_history_under_a_quota: 1;
+    // Only a full prefix is counted and reclaimed, so garbage closes it again and again (J21).
+    updates_leave_garbage_under_a_quota: 1;
+    // The garbage of a full prefix waits for the GC pass of its whole region (T20).
+    a_full_prefix_lies_beside_quiet_keys: 1;
 
     // A client commits the parts of a divided transaction in one phase each (T22).
     a_split_divides_a_commit: 1;

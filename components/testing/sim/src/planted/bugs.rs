@@ -513,6 +513,15 @@ bugs! {
     a_sweep_that_ignores_the_history: "sweep-ignores-history", "E15", Calm with Txn using Etcd,
         "GC collects the keys of the etcd port at the GC safe point, and an old watch skips events.",
         &[("etcd", "")];
+    a_quota_that_counts_the_history: "quota-counts-history", "J21", Calm in updates_leave_a_history_under_a_quota,
+        "A quota charges the history of the etcd port, so updates of one key fill it for good.",
+        &[("scene", "the history must not fill a quota")];
+    a_prefix_that_is_counted_late: "only-full-prefixes-are-near", "J21", Calm in updates_leave_garbage_under_a_quota,
+        "A prefix is counted and reclaimed only when it is full, so its garbage closes it.",
+        &[("scene", "garbage must not fill a quota")];
+    scarce_keys_that_rest: "scarce-keys-rest", "T20", Calm in a_full_prefix_lies_beside_quiet_keys,
+        "The garbage of a full prefix waits for the GC pass of its whole region.",
+        &[("scene", "GC must not rest beside a quota")];
     progress_that_overtakes: "progress-overtakes", "E7", Calm with Txn using Etcd,
         "A progress request is answered while a watcher of its stream catches up.",
         &[("etcd", "after it was complete"), ("etcd", "is cancelled at")];

@@ -30,6 +30,7 @@ mod key_leases;
 mod lost;
 mod oracle;
 mod polls;
+mod quotas;
 mod reads;
 mod reapers;
 mod rebuilds;
@@ -174,6 +175,9 @@ pub const SCENES: &[Scene] = &[
     scene!(collection::the_first_region_changes_leaders, Duration::from_secs(1)),
     scene!(collection::walks_follow_each_other, collection::LIFE_TIME),
     scene!(collection::a_reader_takes_long, Duration::from_secs(2)),
+    scene!(quotas::updates_leave_a_history_under_a_quota, quotas::LIFE_TIME),
+    scene!(quotas::updates_leave_garbage_under_a_quota, quotas::LIFE_TIME),
+    scene!(quotas::a_full_prefix_lies_beside_quiet_keys, quotas::LIFE_TIME),
     scene!(clients::a_split_divides_a_commit),
     scene!(clients::an_older_transaction_commits),
     scene!(clients::two_locks_close_a_cycle),

@@ -16,8 +16,8 @@ use routes::Seek;
 use store::WeakStoreHandle;
 use txn::Oracle;
 use types::{
-    ClusterRole, Instant, Peer, RegionDescriptor, RequestError, RequestHeader, RoleChange, SafePoints, StoreId,
-    Timestamp,
+    ClusterRole, Instant, KeyRange, Peer, RegionDescriptor, RequestError, RequestHeader, RoleChange, SafePoints,
+    StoreId, Timestamp,
 };
 
 use super::message::{Address, Envelope, LayerCall, Message, Question, TxnReply};
@@ -218,6 +218,12 @@ impl Links<Mvcc> for Port {
         if matches!(request, Request::Command(_) | Request::RangeLock(_)) && self.health.lock().meets_old_stores {
             return Box::pin(std::future::ready(Err(WireError::unknown_kind(None).into())));
         }
+        // A store's own requests pass all quotas.
+        if self.store.is_none()
+            && let Some(outcome) = self.shared.state.lock().quotas.as_ref().and_then(|quotas| quotas.refusal(&request))
+        {
+            return Box::pin(std::future::ready(outcome));
+        }
         match &request {
             Request::Command(command) if command.tickets.is_some() => self.shared.state.lock().tickets += 1,
             Request::Seal(_) => self.shared.state.lock().seals += 1,
@@ -236,12 +242,22 @@ impl Links<Mvcc> for Port {
 
     fn led(&self, from: &[u8], limit: usize) -> Vec<Led> {
         let store = self.store.as_ref().and_then(|(_, store)| store.upgrade());
-        store.map_or_else(Vec::new, |store| store.led(from, limit))
+        let led = store.map_or_else(Vec::new, |store| store.led(from, limit));
+        let quiet_keys = self.shared.state.lock().quiet_keys;
+        led.into_iter().map(|led| Led { keys: led.keys + quiet_keys, ..led }).collect()
     }
 
     fn space(&self, region: types::RegionId) -> Space {
         let store = self.store.as_ref().and_then(|(_, store)| store.upgrade());
         store.map(|store| store.space(region)).unwrap_or_default()
+    }
+
+    fn scarce_bytes(&self) -> Option<u64> {
+        self.store.as_ref()?.1.upgrade()?.scarce_bytes()
+    }
+
+    fn scarce_part(&self, region: types::RegionId) -> Option<KeyRange> {
+        self.store.as_ref()?.1.upgrade()?.scarce_part(region)
     }
 }
 

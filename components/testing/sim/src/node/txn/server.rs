@@ -18,6 +18,7 @@ use super::message::{LayerCall, TxnReply, WayBack};
 use super::oracle::NO_COORDINATOR;
 use super::port::Port;
 use super::procedure::LIST;
+use super::quotas;
 use super::shared::{TxnRun, key_leases};
 use super::spy::Spy;
 use crate::chance::Dice;
@@ -47,6 +48,8 @@ pub(crate) struct Server {
     /// What the tasks need. Taken when the store knows its kind.
     waiting: Option<(Mvcc, TaskQueue)>,
     reaper: Option<Reaper>,
+    /// Whether the store measures the prefixes with quotas.
+    has_meter: bool,
     /// The planned run for a timer, by the process's own clock.
     pub(crate) wakes_at: Option<Instant>,
     /// The layer sees by this that the process stops.
@@ -96,7 +99,15 @@ impl Unattached {
         let layer = kinds.is_some().then(|| store.attach_layer(spy));
         let entrance =
             Entrance { life: life.clone(), store: store.downgrade(), port, layer, kinds, tasks: OnceLock::new() };
-        Server { runner, entrance: Arc::new(entrance), waiting, reaper: None, wakes_at: None, _serving: serving }
+        Server {
+            runner,
+            entrance: Arc::new(entrance),
+            waiting,
+            reaper: None,
+            has_meter: false,
+            wakes_at: None,
+            _serving: serving,
+        }
     }
 }
 
@@ -109,7 +120,19 @@ impl Server {
         if self.reaper.is_some() && !self.entrance.port.shared.state.lock().has_reapers {
             self.reaper = None;
         }
+        if !self.has_meter {
+            self.follow_quotas();
+        }
         self.runner.run()
+    }
+
+    /// Starts the measurements as soon as the run has a quota.
+    fn follow_quotas(&mut self) {
+        let Entrance { store, port, tasks, .. } = &*self.entrance;
+        let Some(tasks) = tasks.get().filter(|_| port.shared.state.lock().quotas.is_some()) else { return };
+        let (shared, executor) = (Arc::clone(&port.shared), Arc::clone(&port.executor));
+        port.executor.spawn(Box::pin(quotas::measure(shared, executor, store.clone(), tasks.clone())));
+        self.has_meter = true;
     }
 
     /// Starts the tasks of `txn` as soon as the store knows that they are needed.

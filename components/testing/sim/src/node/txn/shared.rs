@@ -12,6 +12,7 @@ use types::{ClusterKind, KeyRange, RegionId, RequestError, StoreId};
 use super::kept::{HandoverFault, LockCounts};
 use super::message::{Envelope, TxnReply};
 use super::mix::{Job, Mix};
+use super::quotas::Quotas;
 use super::watchers::WatcherState;
 use crate::node::clock::NodeClock;
 use crate::observation::key_leases::RECORDS;
@@ -72,6 +73,10 @@ pub(crate) struct State {
     pub(crate) held_scan: Option<u64>,
     /// A scene delays the first store's questions for timestamps, and their answers, by so much.
     pub(crate) oracle_delays: Option<[Duration; 2]>,
+    /// `None` until a scene sets a quota.
+    pub(crate) quotas: Option<Quotas>,
+    /// A scene tells GC of so many more keys in each region. To write them would take too long.
+    pub(crate) quiet_keys: u64,
     /// The range of each region that has had a tenure, by its id and version.
     pub(super) ranges: BTreeMap<(RegionId, u64), KeyRange>,
 }
