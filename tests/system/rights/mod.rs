@@ -9,6 +9,7 @@ pub mod etcd_port;
 mod foreign;
 mod lasting;
 mod outsiders;
+mod own_quotas;
 mod policy;
 mod quotas;
 mod released;
