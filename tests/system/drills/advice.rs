@@ -27,7 +27,7 @@ pub enum Act {
     FreeSpace { store: Option<u64> },
     RepairLink { stores: Vec<u64> },
     AddServer { labels: BTreeMap<String, String> },
-    DeleteKeys { prefix: String },
+    DeleteKeys { prefix: String, etcd: Option<bool> },
     Wait { r#for: String, left: u64, within_seconds: u64 },
     Inspect { page: String },
 }
@@ -96,6 +96,10 @@ pub struct Problem {
 impl Problem {
     /// The kind of a server's last line.
     pub const EXIT: &str = "exit";
+
+    pub fn is_about_quota(&self) -> bool {
+        self.kind.starts_with("quota-")
+    }
 
     /// What stays the same while the problem lasts.
     pub fn identity(&self) -> String {

@@ -10,7 +10,9 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::clock::Clock;
+use super::plan::{Feature, Plan};
 use super::site::{Http, Site};
+use super::tenant::Tenant;
 use crate::etcd::calls::{base64, revision, with_prefix};
 use crate::support::noise::noise;
 use crate::support::wait::until;
@@ -58,6 +60,7 @@ pub struct Clients {
     ports: Vec<String>,
     documents: u64,
     ledger: Arc<Mutex<Ledger>>,
+    pub tenant: Option<Tenant>,
 }
 
 fn document(region: usize, number: u64) -> (String, Vec<u8>) {
@@ -75,13 +78,14 @@ fn pairs(answer: &Value) -> &[Value] {
 }
 
 impl Clients {
-    pub fn new(site: &Site, is_young: bool) -> Self {
+    pub fn new(site: &Site, plan: &Plan) -> Self {
         Self {
             http: site.http.clone(),
             clock: site.clock,
             ports: site.in_use().map(|machine| machine.etcd_address.clone()).collect(),
-            documents: if is_young { FEW_DOCUMENTS } else { DOCUMENTS },
+            documents: if plan.has(Feature::Young) { FEW_DOCUMENTS } else { DOCUMENTS },
             ledger: Arc::default(),
+            tenant: Tenant::of(plan),
         }
     }
 
@@ -106,7 +110,7 @@ impl Clients {
         document(region, self.documents / 2 + nth).1[1000..1032].to_vec()
     }
 
-    /// Writes receipts and compacts the history, for ever.
+    /// Writes receipts for ever. Also compacts the history, unless that would help a tenant.
     pub async fn work(self) {
         let write = async {
             for turn in 0.. {
@@ -127,7 +131,7 @@ impl Clients {
                 }
             }
         };
-        tokio::join!(write, compact);
+        if self.tenant.is_some() { write.await } else { tokio::join!(write, compact).0 }
     }
 
     pub async fn write_receipt(&self, port: &str, region: usize) -> Result<(), String> {
@@ -205,8 +209,13 @@ impl Clients {
         }
     }
 
-    pub fn has_junk(&self) -> bool {
-        !self.ledger.lock().unwrap().junk.is_empty()
+    /// Whether keys with this prefix are not wanted. Any other prefix than the empty one is the tenant's.
+    pub fn has_junk(&self, prefix: &str) -> bool {
+        if prefix.is_empty() {
+            !self.ledger.lock().unwrap().junk.is_empty()
+        } else {
+            self.tenant.as_ref().is_some_and(Tenant::has_keys)
+        }
     }
 
     /// Deletes as much junk as the cluster takes.

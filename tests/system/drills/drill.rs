@@ -61,7 +61,7 @@ struct Drill<'a> {
 pub async fn play(plan: &Plan, network: Namespaces, speed: u32) -> Outcome {
     println!("{plan}");
     let site = Site::found(plan, network, Clock::start(speed)).await;
-    let clients = Clients::new(&site, plan.has(Feature::Young));
+    let clients = Clients::new(&site, plan);
     let probe = Probe::new(&plan.zones);
     let mut drill = Drill {
         plan,
@@ -129,6 +129,10 @@ impl Drill<'_> {
         let mut striker = Striker::aim(self.plan, &self.site, Rng::new(rng.next_u64())).await;
         let mut operator = Operator::new(self.plan.has(Feature::AnyRemedy).then(|| Rng::new(rng.next_u64())));
         self.judge = Judge::new(&sight);
+        let tenant = self.clients.tenant.clone();
+        if let Some(tenant) = &tenant {
+            tenant.fill(&self.site).await;
+        }
         let first_fault = clock.now();
         let arrival = first_fault + if self.plan.has(Feature::Late) { DOWN_TIME * 3 } else { ARRIVAL };
         let mut next_fault = first_fault;
@@ -148,6 +152,9 @@ impl Drill<'_> {
                 return self.audit().await;
             }
 
+            if let Some(tenant) = &tenant {
+                tenant.follow_advice(&self.site).await?;
+            }
             let is_early = clock.now() < arrival;
             let choices =
                 if is_early { Vec::new() } else { operator.choose(&problems, &self.site, &self.clients, &sight) };

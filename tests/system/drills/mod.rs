@@ -7,7 +7,7 @@
 //! Each machine has a network namespace and a small disk in memory, so the drills need root. Their clocks run five
 //! times as fast as the real ones.
 //!
-//! Reading order: [`plan`], [`drill`], [`judge`], then [`operator`], [`probe`] and [`faults`].
+//! Reading order: [`plan`], [`drill`], [`judge`], then [`operator`], [`probe`], [`faults`] and [`tenant`].
 
 mod advice;
 mod clients;
@@ -24,6 +24,7 @@ mod probe;
 mod series;
 mod site;
 mod supervisor;
+mod tenant;
 
 use std::env;
 use std::path::Path;
@@ -80,6 +81,11 @@ fn a_missing_log_and_a_cut_link_are_named() {
 #[test]
 fn a_dead_machine_and_an_emptied_disk_lead_to_a_recovery() {
     must_pass("seed=5 servers=--- late dead@follower emptied-disk@coordinator");
+}
+
+#[test]
+fn a_tenant_gets_out_of_its_full_quota_while_a_server_is_stopped() {
+    must_pass("seed=6 servers=--- young tidy-tenant stopped@coordinator");
 }
 
 /// Plays the plan in `DRILL_PLAN`, or else a series of fresh seeds.

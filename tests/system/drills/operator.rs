@@ -13,6 +13,7 @@ use super::clients::Clients;
 use super::machine::State;
 use super::probe::Sight;
 use super::site::Site;
+use super::tenant::Tenant;
 
 /// The operator acts on a problem that has lasted so long, and rests so long after each act.
 const REACTION: Duration = Duration::from_secs(15);
@@ -47,7 +48,8 @@ impl Operator {
         let now = site.clock.now();
         self.known.retain(|known, _| problems.iter().any(|problem| problem.identity() == *known));
         let mut choices = Vec::new();
-        for problem in problems {
+        let minds_quotas = clients.tenant.as_ref().is_none_or(Tenant::needs_operator);
+        for problem in problems.iter().filter(|problem| minds_quotas || !problem.is_about_quota()) {
             let pick = self.whim.as_mut().map_or(0, Rng::next_u64);
             let (since, pick) = *self.known.entry(problem.identity()).or_insert((now, pick));
             let facts = Facts { site, clients, sight, problem };
@@ -87,7 +89,7 @@ impl Facts<'_> {
         let holds = match remedy.condition {
             None => true,
             Some(Condition::LostForGood) => self.subjects(&remedy.act).iter().all(|store| self.is_lost(*store)),
-            Some(Condition::NotWanted) => self.clients.has_junk(),
+            Some(Condition::NotWanted) => matches!(remedy.act, Act::DeleteKeys { .. }) || self.clients.has_junk(""),
             Some(Condition::PrimaryLost) => false,
         };
         holds && self.is_possible(&remedy.act)
@@ -121,7 +123,7 @@ impl Facts<'_> {
             Act::RestoreFiles { path } => machines.iter().any(|machine| machine.misses(path)),
             Act::RepairLink { stores } => !cuts_of(self.site, stores).is_empty(),
             Act::AddServer { .. } => machines.iter().any(|machine| machine.state == State::Spare),
-            Act::DeleteKeys { .. } => self.clients.has_junk(),
+            Act::DeleteKeys { prefix, .. } => self.clients.has_junk(prefix),
             Act::Run { .. } | Act::Wait { .. } => true,
             Act::Inspect { .. } => false,
         }
@@ -187,6 +189,12 @@ pub async fn act(choice: &Choice, site: &mut Site, clients: &Clients, first_faul
             let spare =
                 site.machines.iter_mut().find(|machine| machine.state == State::Spare).expect("it was possible");
             spare.commission(labels.get("zone").and_then(|zone| zone.chars().next()));
+        }
+        Act::DeleteKeys { prefix, etcd: Some(true) } => {
+            let tenant = clients.tenant.as_ref().expect("it was possible");
+            if let Err(error) = tenant.delete(site, prefix).await {
+                site.clock.tell(format_args!("a delete fails: {error}"));
+            }
         }
         Act::DeleteKeys { .. } => {
             if let Some(machine) = site.in_use().find(|machine| machine.state == State::Running) {

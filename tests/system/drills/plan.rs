@@ -62,7 +62,18 @@ words! {
         Late = "late",
         /// The operator takes any remedy that is possible, and not the first one.
         AnyRemedy = "any-remedy",
+        /// A tenant fills its quota. It follows its error, and deletes its keys.
+        TidyTenant = "tidy-tenant",
+        /// The same, but the tenant has root run the command of the error.
+        AskingTenant = "asking-tenant",
+        /// The same, but the tenant does nothing, and the operator follows health.
+        IdleTenant = "idle-tenant",
     }
+}
+
+impl Feature {
+    /// A plan has at most one of these.
+    pub const TENANTS: [Self; 3] = [Self::TidyTenant, Self::AskingTenant, Self::IdleTenant];
 }
 
 words! {
@@ -187,8 +198,10 @@ impl Plan {
             plan.faults.push((fault, victim));
         }
         let mut features = Feature::ALL.to_vec();
-        features.retain(|feature| rng.one_in(2) && plan.allows(*feature));
+        features.retain(|feature| !Feature::TENANTS.contains(feature) && rng.one_in(2) && plan.allows(*feature));
         shuffle(&mut rng, &mut features);
+        let tenant = pick(&mut rng, &Feature::TENANTS);
+        features.extend((rng.one_in(3) && plan.allows(tenant)).then_some(tenant));
         Self { features, ..plan }
     }
 
@@ -199,6 +212,10 @@ impl Plan {
             // The copy of a whole disk would take longer than a drill.
             Feature::SlowSnapshots => !self.is_single() && !self.has_fault(Fault::FilledByClients),
             Feature::Young => !self.faults.iter().any(|(fault, _)| fault.needs_table()),
+            // The junk of a full disk goes only with a Compact.
+            Feature::TidyTenant | Feature::AskingTenant | Feature::IdleTenant => {
+                !self.has_fault(Fault::FilledByClients)
+            }
             Feature::Paused | Feature::Late | Feature::AnyRemedy => true,
         }
     }

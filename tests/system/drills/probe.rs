@@ -107,6 +107,9 @@ impl Probe {
         }
         let whole = Vec::from_iter(reports.iter().filter(|(_, is_whole)| *is_whole).map(|(report, _)| report));
         sight.flaws.extend(sight.regions.iter().filter_map(|(id, region)| self.flaw(*id, region, &whole)));
+        if let Some(tenant) = clients.tenant.as_ref().filter(|_| !sight.serving.is_empty()) {
+            sight.flaws.extend(tenant.look(site).await);
+        }
         sight
     }
 

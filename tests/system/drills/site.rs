@@ -185,7 +185,8 @@ impl Site {
                     machine.process.ready().await;
                 }
             }
-            Feature::Young | Feature::AnyRemedy => {}
+            Feature::Young | Feature::AnyRemedy | Feature::TidyTenant | Feature::AskingTenant | Feature::IdleTenant => {
+            }
         }
     }
 
