@@ -6,7 +6,7 @@ use std::path::Path;
 use rocksdb::properties::{self, PropName};
 use rocksdb::{CStrLike, ColumnFamily, DB};
 
-use crate::config::MEMTABLES;
+use crate::config::{MEMTABLES, MEMTABLES_PER_COMPACTION};
 
 /// A number of the database, or of its default column family. Zero if RocksDB does not tell it.
 pub(crate) fn property(db: &DB, name: &PropName) -> u64 {
@@ -34,6 +34,12 @@ pub(crate) fn compaction_bytes(db: &DB, family: &ColumnFamily, memtable_bytes: u
     let of = |name| family_property(db, family, name);
     let excess = of(properties::CUR_SIZE_ALL_MEM_TABLES).saturating_sub(MEMTABLES as u64 * memtable_bytes);
     level_bytes(db, family, ..=of(properties::BASE_LEVEL)) + excess
+}
+
+/// About how many bytes one compaction further down may write in a column family. Such a step may begin at any time.
+pub(crate) fn step_bytes(db: &DB, family: &ColumnFamily, memtable_bytes: u64) -> u64 {
+    let base = family_property(db, family, properties::BASE_LEVEL);
+    level_bytes(db, family, base.saturating_add(1)..).min(MEMTABLES_PER_COMPACTION * memtable_bytes)
 }
 
 /// The size of some levels of a column family. Each is rounded to a MiB.

@@ -34,13 +34,13 @@ impl Measurement {
         let Self { capacity, usable, backlog, locks, usage } = *self;
         // On a small disk, one commit can be larger than the usual part.
         let only_for_ends = reserve.for_ends(capacity).max(locks * COMMIT_BYTES_PER_LOCK_BYTE);
-        let is_spent = usage == DiskUsage::Spent || usable < only_for_ends;
         let for_ends = usable.saturating_sub(backlog);
+        let is_spent = usage == DiskUsage::Spent || for_ends < only_for_ends;
         Room {
-            for_writes: if is_spent { 0 } else { for_ends.saturating_sub(only_for_ends) },
+            for_writes: if is_spent { 0 } else { for_ends - only_for_ends },
             for_ends,
             idle_below: (reserve.of(capacity) / IDLE_SHARE).max(1),
-            largest: if is_spent { 0 } else { usable },
+            largest: if is_spent { 0 } else { for_ends },
             is_full: usage != DiskUsage::Ample,
         }
     }
@@ -71,8 +71,8 @@ mod tests {
 
     #[test]
     fn the_room_leaves_the_whole_backlog_free() {
-        assert_eq!(room(180, 20, 0), [85, 110, 130]);
-        assert_eq!(room(180, 150, 0), [0, 0, 130]);
+        assert_eq!(room(180, 20, 0), [85, 110, 110]);
+        assert_eq!([110, 150].map(|backlog| room(180, backlog, 0)), [[0, 20, 0], [0, 0, 0]]);
     }
 
     #[test]

@@ -38,7 +38,7 @@ use crate::config::LogEngineConfig;
 use crate::data_files::RocksFiles;
 use crate::database::Database;
 use crate::error::Engine;
-use crate::gauges::{compaction_bytes, file_bytes, property};
+use crate::gauges::{compaction_bytes, file_bytes, property, step_bytes};
 use crate::keys::{
     IDENT_KEY, INSTANCE_KEYS, MARKER_KEYS, MEMBERSHIP_KEY, TOLD_KEY, entry_key, marker_key, parse_entry_key,
     parse_instance_key,
@@ -354,9 +354,9 @@ impl LogEngine for RocksLogEngine {
     }
 
     fn compaction_bytes(&self) -> u64 {
-        self.db
-            .cf_handle(DEFAULT_COLUMN_FAMILY_NAME)
-            .map_or(0, |family| compaction_bytes(&self.db, family, self.config.memtable_bytes))
+        let Some(family) = self.db.cf_handle(DEFAULT_COLUMN_FAMILY_NAME) else { return 0 };
+        let memtable_bytes = self.config.memtable_bytes;
+        compaction_bytes(&self.db, family, memtable_bytes) + step_bytes(&self.db, family, memtable_bytes)
     }
 
     fn data_files(&self) -> Option<&dyn engine::DataFiles> {

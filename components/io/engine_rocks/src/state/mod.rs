@@ -49,7 +49,7 @@ use crate::config::StateEngineConfig;
 use crate::data_files::RocksFiles;
 use crate::database::Database;
 use crate::error::Engine;
-use crate::gauges::{compaction_bytes, family_property, level_bytes, level0_files, property};
+use crate::gauges::{compaction_bytes, family_property, level_bytes, level0_files, property, step_bytes};
 use crate::manifest::{Manifest, ManifestNotes};
 use crate::{format, in_use};
 
@@ -343,7 +343,8 @@ impl StateEngine for RocksStateEngine {
         let backlog = self.families().map(|family| compaction_bytes(&self.db, family, self.config.memtable_bytes));
         let data = self.families().map(|family| level_bytes(&self.db, family, ..));
         let further = self.config.further_compaction_bytes().min(data.sum());
-        backlog.sum::<u64>() + further + self.collector.backlog_bytes()
+        let step = self.families().map(|family| step_bytes(&self.db, family, self.config.memtable_bytes)).max();
+        backlog.sum::<u64>() + step.unwrap_or(0) + further + self.collector.backlog_bytes()
     }
 
     fn start_compaction_bytes(&self) -> u64 {

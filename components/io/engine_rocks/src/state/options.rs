@@ -435,8 +435,12 @@ mod tests {
         write(3..10);
         assert_eq!(engine.compaction_bytes(), 10 * MIB, "a small database has one level below level 0");
         engine.compact(&KeyRange::all());
-        assert_eq!(engine.compaction_bytes(), 0, "now an empty level lies between");
+        assert_eq!(engine.compaction_bytes(), 10 * MIB, "an empty level lies between, and one step may take the rest");
 
+        drop(engine);
+        let small = StateEngineConfig { memtable_bytes: MIB / 2, ..config };
+        let engine = RocksStateEngine::open(directory.path(), &small, Logger::root(Discard, o!())).unwrap();
+        assert_eq!(engine.compaction_bytes(), 6 * MIB, "a step has twelve memtables");
         drop(engine);
         for (memtable_bytes, kept) in [(MIB / 8, 3 * 12 * MIB / 8), (MIB, 10 * MIB)] {
             let backlog = |background_jobs| {

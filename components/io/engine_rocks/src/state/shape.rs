@@ -147,6 +147,7 @@ mod tests {
     use super::super::options::MEMTABLE_DEAD_ENTRIES;
     use super::Shape::{Hurried, Large, LargeMemtables, Small};
     use super::*;
+    use crate::config::MEMTABLES_PER_COMPACTION;
 
     const MEMTABLE: u64 = 256 << 10;
 
@@ -306,8 +307,8 @@ mod tests {
         let mut most = 0;
         for first in (0..80).step_by(8) {
             fill_from(&engine, first, 8);
-            let backlog = engine.compaction_bytes();
-            // The usual reserve holds 16 small memtables.
+            let backlog = engine.compaction_bytes().saturating_sub(MEMTABLES_PER_COMPACTION * MEMTABLE);
+            // Beside one step further down, the usual reserve holds 16 small memtables.
             assert!(backlog <= 16 * MEMTABLE + engine.start_compaction_bytes(), "{backlog}");
             most = most.max(backlog);
         }

@@ -34,8 +34,8 @@ const REQUEST_BYTES: u64 = 1 << 20;
 /// A request ends after this many batches, even inside a row. The next request must then pass the tombstones of that
 /// row again.
 const REQUEST_BATCHES: usize = 128;
-/// A request also ends with the first batch that comes so long after its first one.
-const REQUEST_WRITE_TIME: Duration = Duration::from_secs(2);
+/// A request also ends so long after its first batch.
+const REQUEST_WRITE_TIME: Duration = Duration::from_millis(500);
 /// Measuring a value in the column family `default` means reading it. Each time a request has read this many bytes
 /// more, it halves the share of such values that it reads. An unread value counts with the size of the last one read.
 const MEASURED_BYTES: u64 = 16 << 20;
@@ -147,6 +147,11 @@ impl GcPass {
         if self.is_over {
             return Ok(self.answer());
         }
+        // On a full disk each batch may wait for a flush (D18). A request with many such waits would outlast its
+        // deadline.
+        if self.first_batch.is_some_and(|first| context.turn.now().since(first) >= REQUEST_WRITE_TIME) {
+            self.batches = REQUEST_BATCHES;
+        }
         if self.position.is_none() {
             // Use one safe point for the whole request. With a newer one in the middle of a row, the records that were
             // passed already would have been judged differently.
@@ -241,11 +246,7 @@ impl GcPass {
     }
 
     fn delete(&mut self, turn: &Turn<'_>) -> Step<RegionGcResponse> {
-        // On a full disk each batch may wait for a flush (D18). A request with many such waits would outlast its
-        // deadline.
-        if turn.now().since(*self.first_batch.get_or_insert(turn.now())) >= REQUEST_WRITE_TIME {
-            self.batches = REQUEST_BATCHES;
-        }
+        self.first_batch.get_or_insert(turn.now());
         let batch = std::mem::take(&mut self.garbage).batch;
         self.is_full = false;
         self.batches += 1;
