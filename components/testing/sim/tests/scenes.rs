@@ -263,9 +263,9 @@ scenes! {
     a_delete_is_swept: 1;
     // A batch of the GC is larger than the rest of the disk (D18).
     gc_runs_on_spent_disks: 1;
-    // A leader throttles deletes only for its own disk (D18).
+    // A leader books deletes only on its own disk (D18).
     gc_runs_beside_spent_followers: 1;
-    // The throttle begins only on a spent disk (D18).
+    // Deletes wait only on a spent disk (D18).
     gc_slows_down_before_a_disk_is_spent: 1;
     // The time until the next resolve-locks pass begins again with each leader of the first region (T19).
     the_first_region_changes_leaders: 1;

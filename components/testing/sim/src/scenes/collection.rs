@@ -122,7 +122,7 @@ pub(super) fn gc_runs_beside_spent_followers(stage: &mut StagedCluster<'_>) -> P
     gc_beside_full_disks(stage, &[0, 1], KEPT_BACK / 8)
 }
 
-/// The deletes would fit here. But a real engine writes them several times, so the throttle must be on already.
+/// The deletes would fit here. But a real engine writes them several times, so they must wait for flushes already.
 pub(super) fn gc_slows_down_before_a_disk_is_spent(stage: &mut StagedCluster<'_>) -> Played {
     gc_beside_full_disks(stage, &[0, 1, 2], KEPT_BACK * 3 / 4)
 }
@@ -151,7 +151,8 @@ fn gc_beside_full_disks(stage: &mut StagedCluster<'_>, full: &[usize], free: u64
     }
     stage.pass(2 * SECOND)?;
     let mut deleted_keys = stage.send(RegionGcRequest::default())?.deleted_keys;
-    require(deleted_keys < 8, "the first request must end after a few batches", deleted_keys)?;
+    let fitting = free / (lease::BOOKED_PER_BYTE * long_key.len() as u64);
+    require(deleted_keys < fitting + 4, "the first request must end after a few batches", deleted_keys)?;
     for _ in 0..64 {
         deleted_keys += stage.send(RegionGcRequest::default())?.deleted_keys;
     }
