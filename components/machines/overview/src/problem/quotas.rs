@@ -32,7 +32,7 @@ fn problem(poll: &Poll, usage: &QuotaUsage) -> Problem {
     };
     let mut text = format!("{} {state}.", capital(&keys.to_string()));
     let mut remedies = Vec::new();
-    if *waiting_bytes > 0 {
+    if quota.percent(*waiting_bytes) > 0 {
         text += &format!(" Of that, {} are deleted or overwritten values, which count until GC.", Size(*waiting_bytes));
         match collection_time(poll) {
             Ok(within) if quota.is_full && !quota.is_full_at(used.saturating_sub(*waiting_bytes)) => {
