@@ -206,6 +206,21 @@ fn a_full_follower_holds_nobody_up_and_comes_back() {
 }
 
 #[test]
+fn a_follower_with_a_full_disk_makes_space_scarce_at_its_leader() {
+    let mut cluster = cluster(2, &[1]);
+    cluster.network.carry_liveness(None);
+    let region = cluster.regions[0].id;
+    assert_eq!(cluster.handle(0).scarce_part(region), None);
+    fill(&mut cluster);
+    pass(&mut cluster, 1);
+    assert!(cluster.handle(1).disk().is_full, "{:?}", cluster.handle(1).disk());
+    assert_eq!(cluster.handle(0).scarce_part(region), Some(KeyRange::all()));
+    cluster.nodes[1].disk.set_capacity(1 << 30);
+    pass(&mut cluster, 3);
+    assert_eq!(cluster.handle(0).scarce_part(region), None);
+}
+
+#[test]
 fn a_follower_takes_only_what_fits_of_the_entries_that_it_has_missed() {
     for (was_full, backlog) in [(true, 0), (true, CAPACITY / 2), (false, 0)] {
         let mut cluster = cluster(3, &[2]);
