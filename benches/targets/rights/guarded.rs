@@ -12,6 +12,7 @@ use rights::{Change, Key, Password, ROOT, Right, Scope, Secret};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use types::KeyRange;
+use types::seed::Rng;
 
 use crate::harness::options::Options;
 use crate::harness::wait;
@@ -98,7 +99,10 @@ impl Guarded {
 
     /// Fills the quota of a prefix that the user does not write, so each put is checked by it. Rights must be off.
     pub fn fill_a_quota(&self, runtime: &Runtime) -> Result<(), String> {
-        let (prefix, value) = (Bytes::from_static(b"full"), Bytes::from(vec![7; 64 << 10]));
+        let prefix = Bytes::from_static(b"full");
+        // A quota counts compressed bytes.
+        let mut rng = Rng::new(1);
+        let value = Bytes::from_iter((0..64 << 10).map(|_| rng.next_u64() as u8));
         let client = runtime.block_on(self.batched())?;
         wait::until("the put of the quota", LIMIT, || match self.api {
             "txn" => runtime.block_on(client.put(prefix.clone(), value.clone())),

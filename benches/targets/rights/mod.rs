@@ -32,7 +32,7 @@ const VALUE: &[u8] = &[7; 200];
 /// Parts of the names of the functions that check a request by shares and quotas (J19 to J21), and read their clock.
 const SHARING: &[&str] = &[
     "limits::fairness",
-    "kv::quotas",
+    "quotas::refusal",
     "rights::quota::FullPrefixes",
     "rights::shares",
     "::over_quota",

@@ -18,7 +18,7 @@ use crate::support::wait::until;
 use crate::support::{Cluster, ClusterShape, run};
 
 /// Text that no compression halves.
-fn noise(bytes: usize) -> String {
+pub(super) fn noise(bytes: usize) -> String {
     let mut rng = Rng::new(1);
     (0..bytes).map(|_| char::from(b'0' + rng.below(64) as u8)).collect()
 }

@@ -9,6 +9,7 @@ use types::level;
 
 use super::etcd_port::token;
 use super::outsiders::page;
+use super::quotas::noise;
 use super::{ADMIN, Guarded, STORE, raw, transactional};
 use crate::client_go::program::Program;
 use crate::etcd::calls::Endpoint;
@@ -100,7 +101,7 @@ async fn check_level_2_is_refused(guarded: &Guarded) {
 /// Fills a new prefix beyond its quota, and sees that it refuses puts.
 async fn check_quota(guarded: &Guarded, prefix: &str) {
     let [large, next] = ["large", "next"].map(|name| format!("{prefix}{name}"));
-    guarded.ctl(STORE, &["kv", "put", &large, &"v".repeat(64 << 10)]).unwrap();
+    guarded.ctl(STORE, &["kv", "put", &large, &noise(64 << 10)]).unwrap();
     guarded.ctl(STORE, &["quota", "set", "--prefix", prefix, "1KiB"]).unwrap();
     guarded.says(&["kv", "put", &next, "v"], rights::QUOTA_EXCEEDED).await;
     // The raw load ends with a scan of all keys.
