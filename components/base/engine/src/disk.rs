@@ -184,7 +184,7 @@ pub enum DiskUsage {
     Ample,
     /// Nothing that makes its data grow, unless a region cannot do without it. This is what users know as a full disk.
     Full,
-    /// The same, and more than half of what was kept back is gone.
+    /// The same, and five eighths of what was kept back are gone.
     Spent,
 }
 

@@ -127,6 +127,10 @@ impl Default for StateEngineConfig {
 /// How many times the size of a memtable a compaction writes before it deletes anything, unless it has a backlog.
 pub(crate) const MEMTABLES_PER_COMPACTION: u64 = 12;
 
+/// The same in the log engine, whose memtables are larger. One step of each engine must fit into the quarter of the
+/// reserve that is meant for compactions (D18).
+pub(crate) const LOG_MEMTABLES_PER_COMPACTION: u64 = 4;
+
 /// Share of a disk that a memtable of the log engine may have at most, and one of the state engine. A compaction, and
 /// the flush of all memtables meanwhile, must fit into what a store [keeps back](engine::disk). So there is one
 /// compaction of each engine at a time, too.

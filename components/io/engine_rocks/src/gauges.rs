@@ -6,7 +6,7 @@ use std::path::Path;
 use rocksdb::properties::{self, PropName};
 use rocksdb::{CStrLike, ColumnFamily, DB};
 
-use crate::config::{MEMTABLES, MEMTABLES_PER_COMPACTION};
+use crate::config::MEMTABLES;
 
 /// A number of the database, or of its default column family. Zero if RocksDB does not tell it.
 pub(crate) fn property(db: &DB, name: &PropName) -> u64 {
@@ -36,10 +36,11 @@ pub(crate) fn compaction_bytes(db: &DB, family: &ColumnFamily, memtable_bytes: u
     level_bytes(db, family, ..=of(properties::BASE_LEVEL)) + excess
 }
 
-/// About how many bytes one compaction further down may write in a column family. Such a step may begin at any time.
-pub(crate) fn step_bytes(db: &DB, family: &ColumnFamily, memtable_bytes: u64) -> u64 {
+/// About how many bytes one compaction further down may write in a column family, if its limit is `most_bytes`. Such a
+/// step may begin at any time.
+pub(crate) fn step_bytes(db: &DB, family: &ColumnFamily, most_bytes: u64) -> u64 {
     let base = family_property(db, family, properties::BASE_LEVEL);
-    level_bytes(db, family, base.saturating_add(1)..).min(MEMTABLES_PER_COMPACTION * memtable_bytes)
+    level_bytes(db, family, base.saturating_add(1)..).min(most_bytes)
 }
 
 /// The size of some levels of a column family. Each is rounded to a MiB.

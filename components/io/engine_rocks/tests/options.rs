@@ -56,7 +56,7 @@ fn the_log_engine_runs_with_its_options() {
         &[
             ("write_buffer_size", "1048576"),
             ("max_write_buffer_number", "4"),
-            ("max_compaction_bytes", "12582912"),
+            ("max_compaction_bytes", "4194304"),
             (
                 "compression_per_level",
                 "kNoCompression:kNoCompression:kLZ4Compression:kLZ4Compression:kLZ4Compression:kLZ4Compression:kLZ4Compression",

@@ -7,7 +7,7 @@
 //! A leader also books at the other members. A store whose room is short tells each neighbour a share of it, in every
 //! liveness heartbeat.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -112,7 +112,7 @@ impl State {
         Room { for_writes, for_ends, ..self.measured }
     }
 
-    /// The store's own leaders get a part like each neighbour.
+    /// Each neighbour gets one part of the room. One more part is left for the store's own leaders.
     fn parts(&self) -> u64 {
         self.neighbours + 1
     }
@@ -138,10 +138,12 @@ impl Accounts {
         self.change(|state| (state.measured, state.largest_entry_bytes) = (room, largest_entry_bytes));
     }
 
-    /// What the next heartbeats tell each of so many neighbours. `None` while they need not book here.
-    pub fn share_among(&self, neighbours: usize) -> Option<Room> {
+    /// What the next heartbeats tell each store with which this one shares a region. `None` while they need not book
+    /// here. The shares of all other stores are forgotten.
+    pub fn share_among(&self, neighbours: &BTreeSet<StoreId>) -> Option<Room> {
         let (room, parts) = self.change(|state| {
-            state.neighbours = neighbours as u64;
+            state.neighbours = neighbours.len() as u64;
+            state.shares.retain(|store, _| neighbours.contains(store));
             (state.room(), state.parts())
         });
         (self.is_short() || room.is_full).then(|| room.share(self.booked.load(Ordering::Relaxed), parts))
@@ -255,9 +257,11 @@ impl LockedAccounts<'_> {
         share.map(|(share, booked)| share.check(*booked, growth, bytes))
     }
 
-    /// Whether entries fit the own room for writes, without the exception for an idle account.
-    pub fn has_left(&self, bytes: u64) -> bool {
-        self.accounts.booked.load(Ordering::Relaxed) + cost_of(bytes) <= self.state.room().for_writes
+    /// Whether entries fit the own room, without the exception for an idle account.
+    pub fn has_left(&self, growth: Growth, bytes: u64) -> bool {
+        let Room { for_writes, for_ends, .. } = self.state.room();
+        let room = if growth == Growth::Ends { for_ends } else { for_writes };
+        self.accounts.booked.load(Ordering::Relaxed) + cost_of(bytes) <= room
     }
 
     /// Books a write on the own disk.
@@ -321,7 +325,7 @@ mod tests {
     #[test]
     fn an_idle_account_takes_one_write_beyond_its_room() {
         let accounts = accounts(Room { for_writes: 0, for_ends: 0, ..ROOM });
-        assert!(!accounts.lock().has_left(1));
+        assert!(!accounts.lock().has_left(Growth::Ends, 1));
         assert_eq!(book(&accounts, Growth::Frees, 151), Err(Shortage::Lasting));
         assert_eq!([150, 1].map(|bytes| book(&accounts, Growth::Frees, bytes)), [Ok(()), Err(Shortage::Passing)]);
         accounts.end_bookings(150);
@@ -331,11 +335,11 @@ mod tests {
     #[test]
     fn a_store_tells_shares_only_while_a_write_could_wait() {
         let accounts = accounts(Room { for_writes: 3_000, for_ends: 3_300, is_full: false, ..ROOM });
-        assert_eq!(accounts.share_among(2), None);
+        assert_eq!(accounts.share_among(&[NEIGHBOUR, StoreId(3)].into()), None);
         assert!(accounts.book_if_ample(70) && !accounts.book_if_ample(5));
         assert_eq!(book(&accounts, Growth::Grows, 5), Ok(()));
         let share = Room { for_writes: 800, for_ends: 900, idle_below: 0, largest: 1_200, is_full: false };
-        assert_eq!(accounts.share_among(2), Some(share));
+        assert_eq!(accounts.share_among(&[NEIGHBOUR, StoreId(3)].into()), Some(share));
         assert!(accounts.take_pressure(), "a neighbour may wait");
     }
 
@@ -351,6 +355,9 @@ mod tests {
         assert!(check() == Some(Ok(())) && accounts.is_full_at(NEIGHBOUR));
         accounts.set_share(NEIGHBOUR, None);
         assert!(check().is_none() && !accounts.has_shares());
+        accounts.set_share(NEIGHBOUR, Some(ROOM));
+        accounts.share_among(&BTreeSet::new());
+        assert!(!accounts.has_shares(), "the stores share no region any more");
     }
 
     #[test]

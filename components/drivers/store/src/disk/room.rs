@@ -13,7 +13,7 @@ const IDLE_SHARE: u64 = 64;
 /// What the commit of a byte of locks writes: the key twice, in both engines.
 const COMMIT_BYTES_PER_LOCK_BYTE: u64 = 4;
 
-/// A file of one in so many bytes of the reserve may take all of the room. It fits a disk that has just become spent.
+/// A file of one in so many bytes of the reserve may take all of the room. It fits the reserve's last part.
 const SMALL_FILE_SHARE: u64 = 16;
 
 /// What the store has measured, in bytes.
@@ -46,7 +46,7 @@ impl Measurement {
     }
 }
 
-/// The size of a file that fits a disk with a reserve of so many bytes, until the disk is spent.
+/// The size of a file that fits the last part of a reserve of so many bytes.
 pub(super) const fn small_file_bytes(reserve_bytes: u64) -> u64 {
     reserve_bytes / SMALL_FILE_SHARE
 }

@@ -267,10 +267,15 @@ impl DiskWatch {
     /// regions away from a full disk, so they may take a part of the reserve.
     pub(crate) fn for_outgoing(&self, written: u64) -> u64 {
         self.refresh();
-        room::for_lasting_files(self.accounts().room_for_files().saturating_add(written), self.reserve_bytes())
+        // Without a reserve the room has no end, but the disk has one.
+        let available = self.env.engines.disk.space().map_or(u64::MAX, |space| space.available);
+        room::for_lasting_files(
+            self.accounts().room_for_files().min(available).saturating_add(written),
+            self.reserve_bytes(),
+        )
     }
 
-    /// The size of an outgoing snapshot that fits until the disk is spent.
+    /// The size of an outgoing snapshot that fits the reserve's last part.
     pub(crate) fn small_snapshot_bytes(&self) -> u64 {
         room::small_file_bytes(self.reserve_bytes())
     }

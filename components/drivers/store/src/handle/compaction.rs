@@ -16,8 +16,8 @@ impl StoreHandle {
         }
         let errors = state.background_errors();
         if !self.parts.disk.compact(range).map_err(|error| error.to_string())? {
-            let refusal = "a compaction writes before it frees space, and the disk is too full for that: remove other \
-                           programs' files, or enlarge the disk";
+            let refusal = "a compaction writes before it frees space, and the disk is too full for that: try again \
+                           when fewer writes run, remove other programs' files, or enlarge the disk";
             return Err(refusal.to_owned());
         }
         if state.background_errors() > errors {

@@ -57,7 +57,7 @@ impl Liveness {
         let window_bytes = window_bytes(&self.env, needed.len());
         // A store of an earlier release tells no window. It probably has the same settings.
         self.neighbours.windows().set_default_bytes(window_bytes);
-        let room = self.neighbours.accounts().share_among(needed.len());
+        let room = self.neighbours.accounts().share_among(&needed);
         // After the windows and the shares: these stores send no entries.
         needed.extend(self.watched.lock().iter().filter(|store| **store != from));
         let synced_to = self.env.engines.log.synced_to();

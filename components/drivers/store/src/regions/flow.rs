@@ -87,7 +87,7 @@ impl Deletes {
         self.keys.load(Ordering::Relaxed)
     }
 
-    fn add(&self, keys: u64) {
+    pub(crate) fn add(&self, keys: u64) {
         self.keys.fetch_add(keys, Ordering::Relaxed);
     }
 

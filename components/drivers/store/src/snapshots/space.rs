@@ -19,7 +19,7 @@ const PARTS_THAT_FIT: u64 = 2;
 pub(super) enum NoSpace {
     #[error("other snapshots or writes have booked the space on this store's disk")]
     Booked,
-    #[error("this store's disk has no space for it, so the region is to be split")]
+    #[error("this store's disk has space only for the snapshot of a smaller region")]
     Oversized,
     #[error("this store's disk has no space for it")]
     Spent,

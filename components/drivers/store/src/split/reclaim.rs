@@ -172,13 +172,13 @@ impl Reclaimer {
                 continue;
             };
             // First, so that a delete which comes meanwhile counts for the next time.
-            let deleted_keys = plan.counters.deleted_keys.get();
+            let counts = [&plan.counters.deleted_keys, &plan.counters.deleted_values].map(|count| (count, count.get()));
             plan.counters.forget_deleted();
             if self.repair.bear(Some(range), self.disk.compact(range))? != Some(false) {
                 bytes += size.bytes.max(LEAST_COMPACTION_BYTES);
                 compacted.push(region);
             } else {
-                plan.counters.note_deleted(deleted_keys);
+                counts.into_iter().for_each(|(count, before)| count.add(before));
                 self.put(region, Plan { due: pass + PASSES_BETWEEN_CHECKS, ..plan });
             }
         }

@@ -34,7 +34,7 @@ use self::recover::{corruption, decoded, item, iterate, read_number};
 use self::stage::Staged;
 use self::table::{RegionRecord, RegionTable};
 use self::wal::{Mark, ReachNotes, Zeros};
-use crate::config::LogEngineConfig;
+use crate::config::{LOG_MEMTABLES_PER_COMPACTION, LogEngineConfig};
 use crate::data_files::RocksFiles;
 use crate::database::Database;
 use crate::error::Engine;
@@ -356,7 +356,8 @@ impl LogEngine for RocksLogEngine {
     fn compaction_bytes(&self) -> u64 {
         let Some(family) = self.db.cf_handle(DEFAULT_COLUMN_FAMILY_NAME) else { return 0 };
         let memtable_bytes = self.config.memtable_bytes;
-        compaction_bytes(&self.db, family, memtable_bytes) + step_bytes(&self.db, family, memtable_bytes)
+        compaction_bytes(&self.db, family, memtable_bytes)
+            + step_bytes(&self.db, family, LOG_MEMTABLES_PER_COMPACTION * memtable_bytes)
     }
 
     fn data_files(&self) -> Option<&dyn engine::DataFiles> {

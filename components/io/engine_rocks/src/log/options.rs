@@ -8,7 +8,7 @@ use rocksdb::{
 };
 use slog::Logger;
 
-use crate::config::{Compression, LogEngineConfig};
+use crate::config::{Compression, LOG_MEMTABLES_PER_COMPACTION, LogEngineConfig};
 use crate::options::{self, FileSystem};
 
 /// Larger than the state engine's: the log is read in runs.
@@ -39,6 +39,7 @@ pub(crate) fn entries(config: &LogEngineConfig) -> Options {
     let mut options = options::column_family(options::keyed_by_region(), config.memtable_bytes, &table);
     options.set_disable_auto_compactions(config.holds_compactions);
     options.set_write_buffer_size(config.memtable_bytes.max(config.max_memtable_bytes) as usize);
+    options.set_max_compaction_bytes(LOG_MEMTABLES_PER_COMPACTION * config.memtable_bytes);
     // What sinks below the second level was kept back for a member that is away; it compresses well.
     options.set_compression_per_level(&options::compression_per_level(Compression::Lz4));
     options

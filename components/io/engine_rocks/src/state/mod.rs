@@ -45,7 +45,7 @@ use self::reader::RocksFileReader;
 use self::shape::Shapes;
 use self::snapshot::SharedSnapshot;
 use self::sst::RocksSstWriter;
-use crate::config::StateEngineConfig;
+use crate::config::{MEMTABLES_PER_COMPACTION, StateEngineConfig};
 use crate::data_files::RocksFiles;
 use crate::database::Database;
 use crate::error::Engine;
@@ -343,7 +343,10 @@ impl StateEngine for RocksStateEngine {
         let backlog = self.families().map(|family| compaction_bytes(&self.db, family, self.config.memtable_bytes));
         let data = self.families().map(|family| level_bytes(&self.db, family, ..));
         let further = self.config.further_compaction_bytes().min(data.sum());
-        let step = self.families().map(|family| step_bytes(&self.db, family, self.config.memtable_bytes)).max();
+        let step = self
+            .families()
+            .map(|family| step_bytes(&self.db, family, MEMTABLES_PER_COMPACTION * self.config.memtable_bytes))
+            .max();
         backlog.sum::<u64>() + step.unwrap_or(0) + further + self.collector.backlog_bytes()
     }
 

@@ -133,9 +133,11 @@ impl Demand<'_> {
 
     fn may_fit_later(&self) -> bool {
         // A new leader does not know yet on which members it can count.
+        let may_take = |member: &Peer| self.shortage(member) != Some(Shortage::Lasting);
         let awaits_members = || {
             !is_quorum(self.members(), |_, member| self.gets_entry(member))
-                && self.shortage(&self.core.peer()) != Some(Shortage::Lasting)
+                && may_take(&self.core.peer())
+                && is_quorum(self.members(), |_, member| may_take(member))
         };
         self.fits(|shortage| shortage == Shortage::Passing) || awaits_members()
     }

@@ -36,7 +36,7 @@ pub(super) struct FullDisk {
     ticks: u32,
     /// The value of `ticks` from which the next snapshot may be built for the member.
     snapshot_at: u32,
-    /// Whether more than half of the member's reserve is gone.
+    /// Whether five eighths of the member's reserve are gone.
     is_spent: bool,
 }
 

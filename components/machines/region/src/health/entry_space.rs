@@ -25,7 +25,7 @@ impl EntrySpace {
         let Some(accounts) = core.accounts().filter(|_| message.get_msg_type() == MessageType::MsgAppend) else {
             return true;
         };
-        let bytes = message.entries.iter().map(|entry| entry.data.len() as u64).sum();
+        let bytes = bytes_of(message);
         !self.is_paused && (bytes == 0 || accounts.book_if_ample(bytes)) || self.admit_each(core, accounts, message)
     }
 
@@ -42,12 +42,15 @@ impl EntrySpace {
         }
         let committed = message.commit;
         let mut accounts = accounts.lock();
+        // A member that is only a little behind must get past a commit, or the deletes of GC would never reach it.
+        let reaches_commit = message.entries.last().is_some_and(|last| last.index >= committed);
+        let is_near = reaches_commit && accounts.has_left(Growth::Ends, bytes_of(message));
         let is_admitted = cut_append(message, |entry| {
             // A leader that has lost an acknowledgement repeats entries, until the member answers.
             let is_known = entry.index <= log.committed || log.match_term(entry.index, entry.term);
             // An append that has waited in a queue has an old commit index. It may still show that this member is
             // behind.
-            let is_missed = committed > log.persisted || entry.index <= committed;
+            let is_missed = !is_near && (committed > log.persisted || entry.index <= committed);
             !is_known && !entry.data.is_empty() && !book(core, &mut accounts, entry, is_missed)
         });
         self.is_paused |= !is_admitted;
@@ -55,12 +58,16 @@ impl EntrySpace {
     }
 }
 
+fn bytes_of(message: &Message) -> u64 {
+    message.entries.iter().map(|entry| entry.data.len() as u64).sum()
+}
+
 /// Books an entry if it fits. The log does not keep the marks of writes. So an entry counts as an end of work, unless
 /// it would make the data on a full disk grow although the region has committed without this member.
 fn book(core: &Core, accounts: &mut LockedAccounts<'_>, entry: &Entry, is_missed: bool) -> bool {
     let bytes = entry.data.len() as u64;
     let fits = match is_missed && core.is_disk_full() && is_growth(entry) {
-        true => accounts.has_left(bytes),
+        true => accounts.has_left(Growth::Frees, bytes),
         false => accounts.check(Growth::Ends, bytes).is_ok(),
     };
     if fits {
