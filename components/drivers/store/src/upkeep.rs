@@ -1,5 +1,5 @@
-//! Upkeep: forces flushes, and deletes the log entries that the flush watermark has passed (D3, D5). A flush also ends the
-//! bookings of the writes that it has made durable, so a write that waits for room forces one (D18).
+//! Upkeep: forces flushes, and deletes the log entries that the flush watermark has passed (D3, D5). A flush also ends
+//! the bookings of the writes that it has made durable, so a write that waits for room forces one (D18).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! What a store knows of its disk: how full it is, how much room work may book, how far the state engine is durable, and which disks the other
-//! stores have.
+//! What a store knows of its disk: how full it is, how much room work may book, how far the state engine is durable,
+//! and which disks the other stores have.
 //!
 //! Invariants:
 //! - Each writer of S numbers its batches under its own key, and only the persisted value of the key counts (D3).

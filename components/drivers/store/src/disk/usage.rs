@@ -20,7 +20,8 @@ use crate::liveness::Liveness;
 /// What a byte of the log may come to on the disk: itself, and later the same in the state engine.
 const BYTES_PER_BYTE_LOGGED: u64 = 2;
 
-/// A batch of GC or expiry has one in so many bytes of the reserve's last part. Its booking then takes half of that part.
+/// A batch of GC or expiry has one in so many bytes of the reserve's last part. Its booking then takes half of that
+/// part.
 const GC_BATCH_SHARE: u64 = 2 * BOOKED_PER_BYTE;
 
 /// After their compactions, the logs of all busy regions take at most one in so many bytes of the log engine's

@@ -1,7 +1,8 @@
 //! The space for the files of outgoing snapshots (D18).
 //!
 //! A leader writes a snapshot to its own disk before it sends it. For example, a full disk has room for files of 70 MB,
-//! and a region of 250 MB is to move away. The region is then split into parts of 35 MB, and their snapshots take turns.
+//! and a region of 250 MB is to move away. The region is then split into parts of 35 MB, and their snapshots take
+//! turns.
 
 use std::collections::BTreeMap;
 

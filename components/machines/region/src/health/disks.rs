@@ -109,11 +109,6 @@ impl Health {
         }
     }
 
-    /// How full the fullest disk of the region is.
-    pub(crate) fn worst_usage(&self, core: &Core) -> DiskUsage {
-        self.full_disks.keys().map(|member| self.usage_of(core, *member)).fold(core.disk_usage(), Ord::max)
-    }
-
     pub(super) fn has_full_disk(&self, core: &Core, member: PeerId) -> bool {
         self.usage_of(core, member) != DiskUsage::Ample
     }

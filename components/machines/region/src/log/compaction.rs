@@ -18,7 +18,6 @@
 //! A leader decides by the length of its own log. Other members may have a longer log than a leader that began from a
 //! snapshot. Such a leader once lets them compact to the start of its own log.
 
-use engine::DiskUsage;
 use proto::log::{CompactLog, admin};
 use slog::debug;
 use types::{LogIndex, PeerId, planted};
@@ -170,12 +169,8 @@ impl Retention<'_> {
         }
         let worth = (self.log.data_bytes / COST_OF_LOG).max(SHORT_ABSENCE * compact_bytes);
         // All members keep the same log, so the fullest disk decides.
-        let (free_bytes, least) = match self.health.worst_usage(self.core) {
-            DiskUsage::Ample => (self.log.free_bytes, SHORTEST_ABSENCE * compact_bytes),
-            DiskUsage::Full => (0, SHORTEST_ABSENCE * compact_bytes),
-            DiskUsage::Spent => (0, SHORTEST_ABSENCE * compact_bytes / FULL_DISK_DIVISOR),
-        };
-        worth.min(free_bytes / SHARE_OF_DISK).max(least).min(most)
+        let free_bytes = if self.health.is_any_disk_full(self.core) { 0 } else { self.log.free_bytes };
+        worth.min(free_bytes / SHARE_OF_DISK).max(SHORTEST_ABSENCE * compact_bytes).min(most)
     }
 
     /// Whether no log is kept for a member, because its disk has been full for long.

@@ -18,7 +18,8 @@ const NO_ROOM: RequestError =
     RequestError::ServerIsBusy { reason: "a disk has little space left, so writes wait for its flushes" };
 
 impl Region {
-    /// Lets the peer book the space of its writes and entries in these accounts (D18). [`join`](Self::join) does so too.
+    /// Lets the peer book the space of its writes and entries in these accounts (D18). [`join`](Self::join) does so
+    /// too.
     pub fn book_in(&mut self, accounts: Arc<Accounts>) {
         self.core.set_accounts(accounts);
     }
