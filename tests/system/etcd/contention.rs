@@ -11,6 +11,7 @@ use super::Fronts;
 use super::bounds::with;
 use super::calls::{Endpoint, base64, number, revision, with_prefix};
 use crate::support::disks::{SlowDisks, enter_namespace, free_bytes, mount_small};
+use crate::support::noise::noise;
 use crate::support::process::{Process, start_spawner};
 use crate::support::wait::until;
 use crate::support::{ClusterShape, http, run};
@@ -142,6 +143,11 @@ fn a_full_disk_takes_renewals_and_deletes_beside_refused_puts() {
         let port = fronts.at(0);
         let lease = grant(&port, 600).await;
         port.put("doomed", "").await;
+        // A delete writes its key again, so the deletes of all these keys need more space than the disk will have.
+        let long_key = |number: u64| [format!("long/{number:03}/").into_bytes(), noise(number, 7000)].concat();
+        for number in 0..400 {
+            served(&port, "kv/put", json!({ "key": base64(long_key(number)) })).await;
+        }
         let put = async || port.call("kv/put", json!({ "key": base64("more") })).await;
         // A tenth of the disk is kept back, and a quarter of that is a file. This leaves 11 of these 12.8 MiB.
         std::fs::write(disk.join("others"), vec![1; free_bytes(&disk) - (8 << 20)]).unwrap();
@@ -153,6 +159,10 @@ fn a_full_disk_takes_renewals_and_deletes_beside_refused_puts() {
         let (puts, (renewed, deleted)) = join(join_all((0..8).map(|_| put())), join(renew, delete)).await;
         assert!(puts.iter().all(|answer| answer["code"] == 8), "{puts:?}");
         assert_eq!([&renewed["TTL"], &deleted["deleted"]].map(number), [600, 1]);
+
+        let refusal = port.call("kv/deleterange", with_prefix("long/")).await;
+        assert!(refusal["code"] == 8 && refusal["error"].as_str().unwrap().contains("smaller ranges"), "{refusal}");
+        assert_eq!(number(&served(&port, "kv/deleterange", with_prefix("long/00")).await["deleted"]), 10);
 
         served(&port, "kv/compaction", json!({ "revision": revision(&deleted) })).await;
         assert_eq!(served(&port, "maintenance/alarm", json!({})).await["alarms"][0]["alarm"], "NOSPACE");

@@ -28,6 +28,8 @@ use txn::{LeaseId, LeaseRecords};
 use types::{RegionId, RequestError};
 
 use super::{Guarded, STORE, prefix, raw, transactional};
+use crate::support::disks::{enter_namespace, free_bytes, mount_small};
+use crate::support::process::{Process, start_spawner};
 use crate::support::run;
 use crate::support::wait::until;
 
@@ -422,5 +424,49 @@ fn raw_requests_are_authorized_as_planned_and_streams_follow_a_revocation() {
         guarded.change(Change::DeleteUser { user: "one".into() }).await;
         send(Cmd::Empty(Default::default()));
         assert_ends_denied(stream).await;
+    });
+}
+
+/// T8
+#[test]
+fn only_root_may_promise_a_full_disk_to_add_no_data() {
+    if let Err(error) = enter_namespace() {
+        println!("skipped: small disks cannot be mounted here: {error}");
+        return;
+    }
+    start_spawner();
+    run(async {
+        let directory = tempfile::tempdir().unwrap();
+        let disk = directory.path().join("disk");
+        mount_small(&disk, 128 << 20);
+        let place = |mut process: Process, _| {
+            process.data_dir = disk.join("data");
+            process
+        };
+        let guarded = Guarded::start_placed(transactional(1), place).await;
+        guarded.user_with("one", &[(ReadWrite, prefix("a/"))]).await;
+        guarded.enable().await;
+        // A tenth of the disk is kept back.
+        std::fs::write(disk.join("others"), vec![1; free_bytes(&disk) - (8 << 20)]).unwrap();
+        until("the disk is full", async || guarded.ctl(STORE, &["kv", "put", "b", "c"]).err().ok_or(String::new()))
+            .await;
+
+        let client = client::layer::transactions(guarded.cluster.pd().await);
+        for (name, may_promise) in [("one", false), (STORE, true)] {
+            let caller = Caller::new(&guarded, name).await;
+            let start_ts = client.timestamp().await.unwrap().get();
+            let keys = vec!["a/1".into()];
+            let commit = CommandRequest {
+                start_ts,
+                keys,
+                mutations: vec![put("a/1")],
+                adds_no_data: true,
+                ..Default::default()
+            };
+            let outcome = caller.call(commit).await.unwrap().outcome;
+            assert_eq!(matches!(outcome, Some(Outcome::Done(_))), may_promise, "{outcome:?}");
+            let answer = caller.call(PrewriteRequest { adds_no_data: true, ..prewrite(&["a/2"], start_ts) }).await;
+            assert_eq!(matches!(answer, Err(RequestError::DiskFull { .. })), !may_promise, "{answer:?}");
+        }
     });
 }

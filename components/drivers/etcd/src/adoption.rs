@@ -59,7 +59,8 @@ pub async fn step(context: &Context) -> Result<Option<i64>, txn::Error> {
         }
         adopt_copy(&txn, context.config.cluster).await.map(|()| None)
     };
-    context.client().transact_with(Context::options(), body).await
+    // A gateway must also begin to serve on a full disk, because the deletes that free it come through the gateway.
+    context.client().adding_no_data().transact_with(Context::options(), body).await
 }
 
 /// Adopts copied keys, and deletes the member list of the other cluster. The history begins now, so each watch from an
@@ -131,7 +132,7 @@ pub async fn reset(client: &Client) -> Result<bool, txn::Error> {
         }
         Ok(is_used)
     };
-    client.transact(body).await
+    client.adding_no_data().transact(body).await
 }
 
 /// Deletes each key that has a lease. An adoption finds such keys only by the records of their leases, which a restore

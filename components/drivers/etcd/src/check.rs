@@ -72,6 +72,15 @@ pub fn may_write(request: &TxnRequest) -> bool {
     })
 }
 
+/// Returns whether any branch has a put.
+pub fn may_put(request: &TxnRequest) -> bool {
+    request.success.iter().chain(&request.failure).any(|operation| match &operation.request {
+        Some(Request::RequestPut(_)) => true,
+        Some(Request::RequestTxn(nested)) => may_put(nested),
+        Some(Request::RequestRange(_) | Request::RequestDeleteRange(_)) | None => false,
+    })
+}
+
 /// Returns whether an operation in any branch is for more than one key.
 pub fn has_range(request: &TxnRequest) -> bool {
     request.success.iter().chain(&request.failure).any(|operation| match &operation.request {

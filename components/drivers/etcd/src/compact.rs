@@ -18,14 +18,14 @@ use crate::revision;
 /// The stored procedure for Compact: a function that the region's leader runs as a whole transaction. Its argument is
 /// the revision in eight bytes. It runs even on a full disk, because Compact is the first step by which etcd's
 /// operators free space.
-pub const COMPACT: Procedure = Procedure { number: 6, passes_full_disk: true, run: procedure };
+pub const COMPACT: Procedure = Procedure { number: 6, adds_no_data: true, run: procedure };
 
 pub async fn compact(context: &Context, revision: i64) -> Result<(), Error> {
     context.ready().await?;
     let footprint = Footprint { keys: vec![COMPACTED], ranges: Vec::new() };
     match context.leases.submit(COMPACT, revision.to_be_bytes().to_vec().into(), &footprint).await? {
         Some(_) => Ok(()),
-        None => context.client().transact_with(Context::options(), |txn| note(txn, revision)).await,
+        None => context.client().adding_no_data().transact_with(Context::options(), |txn| note(txn, revision)).await,
     }
 }
 

@@ -65,7 +65,7 @@ pub enum Error {
     #[error("raftyard: {0}")]
     Invalid(String),
     /// The user has used up its share of a server's limit (J19), or a key prefix has used up its quota (J21). Other
-    /// users are still served.
+    /// users are still served. Or a delete is too large for a full disk, which still takes smaller ones.
     #[error("raftyard: {0}")]
     Exhausted(String),
     /// etcd would serve the request, but this gateway does not support it.

@@ -27,10 +27,10 @@ use crate::{check, range};
 
 /// The stored procedure for a Txn. It takes a `TxnRequest`, and returns a `TxnResponse` with placeholders for its own
 /// revision. Each server must have it, even one without an etcd port, because any server may lead the region.
-pub const TXN: Procedure = Procedure { number: 4, passes_full_disk: false, run: procedure::<true> };
+pub const TXN: Procedure = Procedure { number: 4, adds_no_data: false, run: procedure::<true> };
 /// A variant of [`TXN`] that neither reads nor writes the records of leases, so that these may lie in another region.
 /// For each put with a lease, the caller has already added the key to the stored list of that lease's keys (X16).
-pub const TXN_APART: Procedure = Procedure { number: 7, passes_full_disk: false, run: procedure::<false> };
+pub const TXN_APART: Procedure = Procedure { number: 7, adds_no_data: false, run: procedure::<false> };
 
 /// The placeholder for the revision of the operations before a Txn's first write. It becomes the Txn's revision - 1, or
 /// the revision of the snapshot if the Txn writes nothing.

@@ -110,7 +110,7 @@ impl Fuzzer {
             keys: Vec::new(),
             ranges: range("etcd/".into(), "etcd0".into()),
             is_renewal: self.0.one_in(4),
-            passes_full_disk: self.0.one_in(4),
+            adds_no_data: self.0.one_in(4),
             has_credit: self.0.one_in(4),
             mutations: Vec::new(),
             tickets: self.0.one_in(8).then(|| Tickets { leases: vec![1], commit_ts: self.pick(&[0, start_ts]) }),

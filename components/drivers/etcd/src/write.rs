@@ -28,7 +28,20 @@ pub fn request<const N: usize>(compare: Option<Compare>, success: [Request; N]) 
     TxnRequest { compare: Vec::from_iter(compare), success, failure: Vec::new() }
 }
 
+/// A range is deleted in one revision, so the gateway cannot divide a delete that is too large for a full disk.
+const DELETE_TOO_LARGE: &str = "the disks are full, and have no room for the deletes of this range in one revision: \
+    delete it in smaller ranges; if even one key is refused, follow `raftyard ctl health`";
+
 pub async fn txn(context: &Context, request: &TxnRequest, room: &mut Room<'_>) -> Result<TxnResponse, Error> {
+    match run_by_best_way(context, request, room).await {
+        Err(Error::NoSpace) if check::has_range(request) && !check::may_put(request) => {
+            Err(Error::Exhausted(DELETE_TOO_LARGE.to_owned()))
+        }
+        outcome => outcome,
+    }
+}
+
+async fn run_by_best_way(context: &Context, request: &TxnRequest, room: &mut Room<'_>) -> Result<TxnResponse, Error> {
     check::txn(request, context.config.max_txn_operations)?;
     let may_write = check::may_write(request);
     if may_write && request.encoded_len() > context.config.max_request_bytes {

@@ -95,6 +95,17 @@ impl Client {
         Self { cluster }
     }
 
+    /// Returns the same client with a promise: its transactions do not make the live data grow. For example, they
+    /// rewrite a small record, or they delete more than they put. A full disk then takes their puts like deletes (T8).
+    ///
+    /// A broken promise spends the space that a full disk needs for its cure. So a store believes only root and other
+    /// stores, and ignores the promise of any other user.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn adding_no_data(&self) -> Self {
+        self.clone().changed(|cluster| cluster.adds_no_data = true)
+    }
+
     /// Returns the newest timestamp at which a client with unique commits has read or written.
     pub fn newest_timestamp(&self) -> Timestamp {
         Timestamp(self.cluster.newest.load(Ordering::Relaxed))
@@ -326,7 +337,8 @@ impl Client {
     }
 
     /// Deletes the keys of a range in transactions of at most 512 deletes. So older snapshots still have the keys, and
-    /// watches show the deletes (W16). A key that is written meanwhile may stay.
+    /// watches show the deletes (W16). A key that is written meanwhile may stay. The transactions get smaller if a full
+    /// disk refuses them.
     ///
     /// # Errors
     /// When a transaction does not commit within the timeout. A part of the range may be gone then; call again.
@@ -344,11 +356,12 @@ impl Client {
         let options = TxnOptions { isolation: Isolation::Snapshot, ..TxnOptions::default() };
         let mut rest = Some(range);
         let mut retry = self.cluster.retry();
+        let mut most_keys = DELETES_AT_ONCE;
         while let Some(range) = rest.clone() {
             // Scan at the transaction's start timestamp. If two callers delete the same key, one of them then gets a
             // conflict, so the key is deleted only once.
             let start_ts = self.timestamp().await?;
-            let (pairs, behind) = self.snapshot(start_ts).scan_keys(range, DELETES_AT_ONCE).await?;
+            let (pairs, behind) = self.snapshot(start_ts).scan_keys(range, most_keys).await?;
             let txn = Transaction::new(self.cluster.clone(), options.clone(), Some(start_ts));
             pairs.iter().for_each(|(key, _)| txn.delete(key));
             match txn.commit().await {
@@ -357,6 +370,7 @@ impl Client {
                     retry = self.cluster.retry();
                 }
                 Err(error) if error.is_conflict() => retry.pause_or(error).await?,
+                Err(error) if error.is_disk_full() && pairs.len() > 1 => most_keys = pairs.len() / 2,
                 Err(error) => return Err(error),
             }
         }

@@ -324,6 +324,8 @@ scenes! {
     // A reaper revokes although a renewal has come first (X10).
     a_renewal_races_the_reaper: 1;
     disks_are_full_under_a_lease: 1;
+    // A new leader forgets the renewals that the disks have refused, and the lease ends (X12).
+    a_leader_changes_on_full_disks: 1;
     a_command_races_the_reaper: 1;
     a_leader_changes_under_a_credit: 1;
     the_coordinator_is_away_for_a_credit: 1;

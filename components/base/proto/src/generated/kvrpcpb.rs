@@ -516,6 +516,9 @@ pub struct PrewriteRequest {
     /// Not TiKV's: the epoch of a standby's replicator (M8).
     #[prost(uint64, tag = "1001")]
     pub epoch: u64,
+    /// Not TiKV's: the transaction does not make the live data grow, so a full disk takes its puts like deletes (T8).
+    #[prost(bool, tag = "1002")]
+    pub adds_no_data: bool,
 }
 /// Nested message and enum types in `PrewriteRequest`.
 pub mod prewrite_request {

@@ -472,9 +472,9 @@ pub struct CommandRequest {
     /// answers its repeats from memory (X13).
     #[prost(bool, tag = "9")]
     pub has_credit: bool,
-    /// The command only rewrites a small record, so a full disk takes it.
+    /// The live data do not grow, so a full disk takes the puts like deletes (T8).
     #[prost(bool, tag = "10")]
-    pub passes_full_disk: bool,
+    pub adds_no_data: bool,
     /// The command gives keys to leases whose records lie in another region (X17).
     #[prost(message, optional, tag = "11")]
     pub tickets: ::core::option::Option<Tickets>,

@@ -171,6 +171,11 @@ impl Error {
         matches!(self, Self::Undetermined { .. })
     }
 
+    /// Whether full disks have refused the write, which has had no effect.
+    pub const fn is_disk_full(&self) -> bool {
+        matches!(self, Self::Request(RequestError::DiskFull { .. }))
+    }
+
     /// Whether an inserted key has a value. The kind is `Invalid`.
     pub const fn is_already_exists(&self) -> bool {
         matches!(self, Self::AlreadyExists { .. })

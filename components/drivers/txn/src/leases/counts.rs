@@ -26,6 +26,9 @@ const MAX_GAP: Duration = Duration::from_secs(2);
 const MAX_LATE_MARKS: usize = 5;
 /// The shortest pause before a lease is due again, when its record has not changed.
 const REPEAT: Duration = Duration::from_millis(250);
+/// The most time that a lease gets after a change of leader, if its keep-alives could not be written before. Clients
+/// repeat a refused keep-alive within a second.
+const UNWRITTEN_SLACK: Duration = Duration::from_secs(10);
 
 /// The deadlines of all leases. Each point in time that is a `Duration` here is a reading of the lease clock, which
 /// runs only while the cluster serves.
@@ -61,6 +64,8 @@ struct Count {
     record_end: Duration,
     /// When the reaper must next revoke the lease or write its checkpoint.
     due: Duration,
+    /// Whether a keep-alive has arrived that the time in the TTL record does not cover (X12).
+    is_unwritten: bool,
 }
 
 /// A lease that needs a revoke or a checkpoint.
@@ -163,7 +168,7 @@ impl Counts {
         // that delay. The other reapers therefore do not interfere.
         let due = if countdown.has_ended() { clock } else { end.min(clock + countdown.checkpoint_period()) };
         let ttl = if countdown.has_ended() { Duration::ZERO } else { countdown.ttl };
-        self.leases.insert(id, Count { ttl, renewal: countdown.renewal, end, record_end, due });
+        self.leases.insert(id, Count { ttl, renewal: countdown.renewal, end, record_end, due, is_unwritten: false });
         self.ends.insert((end, id));
         if !self.working.contains(&id) {
             self.queue.insert((due, id));
@@ -196,14 +201,20 @@ impl Counts {
     }
 
     /// Moves the end of a taken lease to `left` from now. The region's leader has reported a keep-alive that the TTL
-    /// record does not show (X12).
-    pub fn extend(&mut self, id: LeaseId, left: Duration, now: Instant) {
+    /// record does not show (`is_renewed`, X12), or cannot rule one out.
+    pub fn extend(&mut self, id: LeaseId, left: Duration, is_renewed: bool, now: Instant) {
         assert!(self.working.contains(&id), "lease {id} is extended, but the reaper has not taken it");
         let end = self.clock(now).unwrap_or(self.served) + left;
         if let Some(count) = self.leases.get_mut(&id).filter(|count| count.end < end && !count.ttl.is_zero()) {
             self.ends.remove(&(count.end, id));
             self.ends.insert((end, id));
             count.end = end;
+            // Only the leader's memory has the keep-alives that cannot be written, as on a full disk. So give the lease
+            // some TTL slack, in which its owner can reach a new leader.
+            count.is_unwritten |= is_renewed && count.record_end < end;
+            if is_renewed && count.is_unwritten && !planted!("election-forgets-waiting-renewal") {
+                count.record_end = end + count.ttl.min(UNWRITTEN_SLACK);
+            }
             // A checkpoint stores the time until `record_end`. If that were zero, the checkpoint would end the lease.
             count.record_end = count.record_end.max(end);
             count.due = end;

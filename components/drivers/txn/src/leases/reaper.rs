@@ -23,7 +23,7 @@ use mvcc::REAPER_SILENCE;
 use observe::LeaseMetrics;
 use parking_lot::Mutex;
 use slog::{Logger, info, warn};
-use types::{Instant, RequestError, planted};
+use types::{Instant, planted};
 
 use super::counts::{Counts, Due};
 use super::pace::Pace;
@@ -109,7 +109,7 @@ impl Leases {
         let in_doubt = unwritten.unknown.max(due.ttl.saturating_sub(due.calm));
         let left = unwritten.left.max(in_doubt.min(due.left));
         if !left.is_zero() && !planted!("reaper-ignores-arrival") {
-            return Reaped::Lives(left);
+            return Reaped::Lives { left, is_renewed: !unwritten.left.is_zero() };
         }
         if unwritten.taken.is_zero() { Reaped::MayEnd(due) } else { Reaped::Taken(unwritten.taken) }
     }
@@ -131,8 +131,8 @@ impl Leases {
         result.unwrap_or_else(|error| {
             // A full disk refuses all reapers alike, so a pause would not help. And the revoke should follow soon after
             // the disk has room again.
-            let is_disk_full = matches!(error, Error::Request(RequestError::DiskFull { .. }));
-            Reaped::Failed { error, pause: if is_disk_full { Duration::ZERO } else { PAUSE_AFTER_FAILURE } }
+            let pause = if error.is_disk_full() { Duration::ZERO } else { PAUSE_AFTER_FAILURE };
+            Reaped::Failed { error, pause }
         })
     }
 
@@ -171,7 +171,7 @@ impl Leases {
             }
             Ok(Reaped::Nothing)
         };
-        self.client.transact_with(options(), checkpoint).await
+        self.client.adding_no_data().transact_with(options(), checkpoint).await
     }
 }
 
@@ -185,7 +185,11 @@ enum Reaped {
     Revoked(Duration),
     /// The lease lives for this further time, because of a keep-alive that its TTL record does not show, or may not
     /// show.
-    Lives(Duration),
+    Lives {
+        left: Duration,
+        /// Whether the leader knows such a keep-alive. Otherwise it only cannot rule one out.
+        is_renewed: bool,
+    },
     /// Another reaper has the turn to revoke the lease, for this further time.
     Taken(Duration),
     Failed {
@@ -304,7 +308,7 @@ impl Task {
                 Either::Left(Some((_, Reaped::MayEnd(due)))) => waiting.push_back(due),
                 Either::Left(Some((id, reaped))) => {
                     most_questions = match reaped {
-                        Reaped::Lives(_) => MAX_QUESTIONS.min(most_questions.max(pace.limit()) + 1),
+                        Reaped::Lives { .. } => MAX_QUESTIONS.min(most_questions.max(pace.limit()) + 1),
                         _ => most_questions - most_questions / 16,
                     };
                     if let Reaped::Revoked(time) = reaped {
@@ -333,7 +337,7 @@ impl Task {
                 // Under load the watch needs some time to show the delete. Do not revoke again meanwhile.
                 pause = REAPER_SILENCE;
             }
-            Reaped::Lives(left) => self.counts.extend(id, left, now),
+            Reaped::Lives { left, is_renewed } => self.counts.extend(id, left, is_renewed, now),
             Reaped::Taken(rest) => {
                 pause = rest;
                 // Keep the last error for the health report: the other reaper may fail for the same cause.

@@ -97,9 +97,8 @@ impl Leases {
             if let Some(done) = self.submit(procedure, encode([id.0]), &footprint).await? {
                 return decode(&done.answer).map(|[ttl_ms]| Duration::from_millis(ttl_ms));
             }
-            self.client
-                .transact_with(options(), |txn| async move { self.renew_in(&txn, id, Duration::ZERO).await })
-                .await
+            let renew = |txn: Transaction| async move { self.renew_in(&txn, id, Duration::ZERO).await };
+            self.client.adding_no_data().transact_with(options(), renew).await
         })
     }
 

@@ -29,6 +29,8 @@ pub(super) const MAX_KEYS_AT_ONCE: usize = if cfg!(test) { 16 } else { 4096 };
 /// After this number of conflicts, a revoke first ends the lease in a transaction that reads and deletes none of its
 /// keys. Otherwise a stream of leased puts could keep the lease alive for ever.
 const MAX_CONFLICTS: usize = 4;
+/// When a full disk refuses a step, the later steps have so many times fewer keys.
+const SHRINK_FACTOR: usize = 8;
 
 /// Decides whether a revoke may go on. The argument is the TTL record that the revoke's transaction has read.
 pub(super) type Condition<'a> = &'a (dyn Fn(Option<&Countdown>) -> bool + Send + Sync);
@@ -52,9 +54,11 @@ impl Leases {
         let records = &self.records;
         let keys = vec![records.living(id), records.countdown(id)];
         let footprint = Footprint { keys, ranges: vec![KeyRange::prefix(records.listed(id, &[]))] };
-        match self.submit(REVOKE, encode([id.0]), &footprint).await? {
-            Some(done) => Ok((decode(&done.answer)? == [1]).then_some(done.at)),
-            None => self.revoke_if(id, &|_| true).await,
+        match self.submit(REVOKE, encode([id.0]), &footprint).await {
+            Ok(Some(done)) => Ok((decode(&done.answer)? == [1]).then_some(done.at)),
+            // A full disk may still take the revoke in several steps.
+            Err(error) if !error.is_disk_full() => Err(error),
+            Ok(None) | Err(_) => self.revoke_if(id, &|_| true).await,
         }
     }
 
@@ -78,12 +82,14 @@ impl Leases {
         condition: Condition<'a>,
     ) -> BoxFuture<'a, Result<Option<Timestamp>, Error>> {
         Box::pin(async move {
-            let Some(mut last) = self.step(id, condition).await? else { return Ok(None) };
+            let mut most_keys = MAX_KEYS_AT_ONCE;
+            let Some(mut last) = self.fitting_step(id, condition, &mut most_keys).await? else { return Ok(None) };
             let was_living = last.was_living;
             while !last.is_done {
                 // Go on only while the record is that of an ended lease. Another process may finish the revoke, and the
                 // id may then be granted again.
-                let next = self.step(id, &|found| found.is_some_and(Countdown::has_ended)).await;
+                let next =
+                    self.fitting_step(id, &|found| found.is_some_and(Countdown::has_ended), &mut most_keys).await;
                 // The first step has committed. A conflict or a denial would tell the caller that the revoke has had no
                 // effect, so report an unknown outcome instead.
                 let next =
@@ -96,9 +102,24 @@ impl Leases {
         })
     }
 
+    /// Runs a [`step`](Self::step), and lowers `most_keys` until a full disk has room for it.
+    async fn fitting_step(
+        &self,
+        id: LeaseId,
+        condition: Condition<'_>,
+        most_keys: &mut usize,
+    ) -> Result<Option<Step>, Error> {
+        loop {
+            match self.step(id, condition, *most_keys).await {
+                Err(error) if error.is_disk_full() && *most_keys > 1 => *most_keys = most_keys.div_ceil(SHRINK_FACTOR),
+                outcome => return outcome,
+            }
+        }
+    }
+
     /// Runs one transaction of a revoke, with retries. Returns `None` if there is no TTL record, or if `condition`
     /// refuses it.
-    async fn step(&self, id: LeaseId, condition: Condition<'_>) -> Result<Option<Step>, Error> {
+    async fn step(&self, id: LeaseId, condition: Condition<'_>, most_keys: usize) -> Result<Option<Step>, Error> {
         let runs = &AtomicUsize::new(0);
         let last = &Mutex::new(None);
         let body = |txn: Transaction| async move {
@@ -109,11 +130,13 @@ impl Leases {
                 return Ok(None);
             }
             let is_living = found.is_some_and(|countdown| !countdown.has_ended());
-            let limit = if has_lost_often && is_living { 0 } else { MAX_KEYS_AT_ONCE };
+            let limit = if has_lost_often && is_living { 0 } else { most_keys };
             let is_done = self.delete(&txn, id, found, limit).await?;
             Ok::<_, Error>(found.is_some().then_some((is_living, is_done)))
         };
-        let outcome = self.client.transact_with(TxnOptions { range_locks: true, ..options() }, body).await?;
+        // A step puts only the TTL record, and the reserved values of the entries that it deletes.
+        let client = self.client.adding_no_data();
+        let outcome = client.transact_with(TxnOptions { range_locks: true, ..options() }, body).await?;
         let commit_ts = last.lock().as_ref().and_then(Transaction::commit_ts);
         Ok(commit_ts.zip(outcome).map(|(commit_ts, (was_living, is_done))| Step { commit_ts, was_living, is_done }))
     }

@@ -29,7 +29,7 @@ const MAX_REFUSALS: usize = 2;
 
 /// The procedure of the first command. It takes `LeasedKeys`, and writes a ticket for each key. It fails if one of the
 /// leases has ended.
-pub(super) const TICKET: Procedure = Procedure { number: 8, passes_full_disk: false, run: write_tickets };
+pub(super) const TICKET: Procedure = Procedure { number: 8, adds_no_data: false, run: write_tickets };
 
 fn write_tickets<'a>(leases: &'a Leases, txn: &'a Transaction, argument: Bytes) -> Answering<'a> {
     Box::pin(async move {

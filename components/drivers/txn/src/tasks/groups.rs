@@ -11,7 +11,7 @@ use futures::future::join_all;
 use layer::Call;
 use mvcc::{Answer, MAX_GROUP_COMMANDS, QueuedCommand};
 use parking_lot::Mutex;
-use proto::txn::{CommandResponse, GroupRequest};
+use proto::txn::{CommandRequest, CommandResponse, GroupRequest};
 use types::{Instant, RegionId, RequestError, RequestHeader, StoreId};
 
 use crate::cluster::ClusterSession;
@@ -165,7 +165,7 @@ impl Groups {
     }
 
     /// Runs one group, and answers its commands. If the group fails, each command gets that error, because a group
-    /// writes one batch or nothing.
+    /// writes one batch or nothing. If full disks refuse it, it runs again without the commands that add data.
     async fn serve(&self, header: RequestHeader, commands: Vec<Waiting>) {
         let now = self.cluster.host().now();
         let (commands, late): (Vec<_>, Vec<_>) = commands.into_iter().partition(|(_, deadline)| now < *deadline);
@@ -186,12 +186,23 @@ impl Groups {
         let responses: Vec<Result<CommandResponse, _>> = match result {
             Ok(Answer::Group(group)) => group.responses.into_iter().map(Ok).collect(),
             Ok(_) => unreachable!("the store's own layer answers in the kind of the request"),
+            Err(RequestError::DiskFull { .. }) if commands.len() > 1 => commands.iter().map(send_apart).collect(),
             Err(error) => vec![Err(error); commands.len()],
         };
         for (responder, response) in responders.into_iter().zip(responses) {
             responder.respond(response.map(Answer::Command));
         }
     }
+}
+
+/// Answers a command whose group is too large for a full disk, although the command alone may fit. The empty response
+/// makes its caller run a transaction. A keep-alive is repeated as a command instead, because only the arrival of a
+/// command delays the revoke of its lease (X12).
+fn send_apart(command: &CommandRequest) -> Result<CommandResponse, RequestError> {
+    if command.is_renewal {
+        return Err(RequestError::ServerIsBusy { reason: "a full disk has no room for the group of this keep-alive" });
+    }
+    Ok(CommandResponse::default())
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use super::world::{Fate, SECOND, World};
 use crate::{Answering, Done, Error, Footprint, LeaseId, Leases, Procedure, Transaction};
 
 /// Appends a letter to the value of a key, and answers with all values below `k`.
-pub const APPEND: Procedure = Procedure { number: 100, passes_full_disk: false, run: run_append };
+pub const APPEND: Procedure = Procedure { number: 100, adds_no_data: false, run: run_append };
 
 fn run_append<'a>(_: &'a Leases, txn: &'a Transaction, key: Bytes) -> Answering<'a> {
     Box::pin(async move {

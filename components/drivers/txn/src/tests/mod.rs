@@ -10,6 +10,7 @@ mod commits;
 mod consumers;
 mod denials;
 mod elections;
+mod full_disks;
 mod history;
 mod key_queues;
 mod leases;

@@ -37,6 +37,7 @@ const PEER: Peer = Peer { id: PeerId(1), store_id: StoreId(1), role: PeerRole::V
 pub enum Fate {
     Serve,
     Refuse,
+    DiskFull,
     TooLarge,
     Deny,
     /// The store's release does not know the request.
@@ -315,6 +316,7 @@ impl WorldState {
             Fate::Slow if call.deadline < Some(self.now() + 4 * SECOND) => unknown,
             Fate::Serve | Fate::Slow => return serve(region, call.request, call.is_background),
             Fate::Refuse => RequestError::ServerIsBusy { reason: "the region has no quorum" },
+            Fate::DiskFull => RequestError::DiskFull { region: call.header.region_id, stores: vec![PEER.store_id] },
             Fate::TooLarge => RequestError::Invalid { reason: "the answer would be too large".to_owned() },
             Fate::Deny => denial(),
             Fate::Unknown => layer::WireError::unknown_kind(None).into(),

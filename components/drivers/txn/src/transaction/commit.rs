@@ -100,6 +100,7 @@ impl Commit {
             start_ts: self.owner.start_ts.get(),
             keys: read.chain(self.keys.iter().cloned().map(Some)).collect::<Option<_>>()?,
             mutations: self.mutations.iter().map(|(mutation, _)| mutation.clone()).collect(),
+            adds_no_data: self.owner.cluster.adds_no_data,
             ..Default::default()
         })
     }

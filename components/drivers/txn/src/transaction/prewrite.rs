@@ -115,6 +115,7 @@ impl Prewrite<'_> {
             try_one_pc,
             range_lock: self.owner.cluster.range_lock,
             epoch: self.owner.cluster.epoch,
+            adds_no_data: self.owner.cluster.adds_no_data,
             ..Default::default()
         };
         if use_async_commit && self.keys[part.clone()].contains(primary) {

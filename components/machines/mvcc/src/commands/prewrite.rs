@@ -139,8 +139,8 @@ pub(super) fn prewrite(
         && (!free.is_empty() || prewritten.is_empty());
     let keeps_mode = |lock: &Prewritten| wanted == CommitMode::Async && lock.is_async;
     let mode = if !is_too_late && prewritten.iter().all(keeps_mode) { wanted } else { CommitMode::TwoPhase };
-    let has_value = free.iter().any(|(mutation, ..)| kind(mutation) == Kind::Put);
-    let mut changes = Changes::new(context, if has_value { Growth::Grows } else { Growth::Frees });
+    let mutations = free.iter().map(|(mutation, ..)| *mutation);
+    let mut changes = Changes::new(context, growth_of(mutations, request.adds_no_data));
     // With async commit, the client and anyone who resolves its locks must compute the same commit timestamp. The one
     // who resolves sees only the locks, so the answer is the largest `min_commit_ts` that they store.
     let largest = prewritten.iter().map(|lock| lock.min_commit_ts).max();
@@ -351,6 +351,13 @@ pub(super) fn kind(mutation: &Mutation) -> Kind {
         Op::Del => Kind::Delete,
         _ => Kind::Lock,
     }
+}
+
+/// Returns how a full disk treats the mutations of a prewrite or of a stored procedure (T8). Deletes pass it. Puts
+/// pass it only if their sender promises that the live data do not grow, as with the keep-alive of a lease.
+pub(super) fn growth_of<'a>(mutations: impl IntoIterator<Item = &'a Mutation>, adds_no_data: bool) -> Growth {
+    let grows = !adds_no_data && mutations.into_iter().any(|mutation| kind(mutation) == Kind::Put);
+    if grows { Growth::Grows } else { Growth::Frees }
 }
 
 /// Returns the response for a commit protocol. Only that protocol's timestamp is set: client-go ends its process when

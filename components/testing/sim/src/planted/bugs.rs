@@ -622,6 +622,12 @@ bugs! {
     a_reaper_that_ignores_an_arrival: "reaper-ignores-arrival", "X12", Calm in disks_are_full_under_a_lease,
         "A reaper revokes a lease whose renewals the disks have refused.",
         &[("scene", "LeaseEnded")];
+    a_revoke_that_passes_a_waiting_renewal: "revoke-passes-waiting-renewal", "X12", Calm in disks_are_full_under_a_lease,
+        "A leader forgets a renewal that has found no space, and the revoke takes the next free bytes.",
+        &[("scene", "LeaseEnded")];
+    an_election_that_forgets_a_waiting_renewal: "election-forgets-waiting-renewal", "X12", Calm in a_leader_changes_on_full_disks,
+        "A reaper believes a new leader, which knows none of the renewals that the disks have refused.",
+        &[("scene", "LeaseEnded")];
     a_ttl_slack_that_is_not_stored: "credit-not-stored", "X13", Calm in a_leader_changes_under_a_credit,
         "A reaper counts a record's time, and the leader has answered renewals beyond it.",
         &[("scene", "LeaseEnded")];

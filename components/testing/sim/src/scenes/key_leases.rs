@@ -181,6 +181,26 @@ pub(super) fn disks_are_full_under_a_lease(stage: &mut StagedCluster<'_>) -> Pla
     stage.outlast(&lease)
 }
 
+/// Full disks refuse all renewals for longer than the time to live. Then they have space again, and another store leads
+/// before the next renewal (X12).
+pub(super) fn a_leader_changes_on_full_disks(stage: &mut StagedCluster<'_>) -> Played {
+    const KEPT_BACK: u64 = 1 << 20;
+    // The disks are smaller than their reserve, so only so high a share lets the bound in bytes decide.
+    stage.simulation.world.shape.store.reserve = Reserve { percent: 1000, max_bytes: KEPT_BACK };
+    let lease = stage.open_with_lease()?;
+    stage.leave_free(KEPT_BACK * 11 / 32)?;
+    // The reaper asks once during these renewals, and again within a time to live after the last one.
+    for _ in 0..8 {
+        stage.pass(SECOND)?;
+        let result = stage.try_renewal(&lease)?;
+        require(result.is_err(), "a spent disk must refuse a renewal", result)?;
+    }
+    stage.leave_free(1 << 30)?;
+    stage.lead("a", 2)?;
+    stage.pass(TTL / 2)?;
+    stage.outlast(&lease)
+}
+
 /// Only the clients of key leases run, for some times to live. Without other work and without faults they meet each
 /// other often.
 pub(super) fn leases_and_locks_are_contended(stage: &mut StagedCluster<'_>) -> Played {

@@ -235,6 +235,7 @@ pub const SCENES: &[Scene] = &[
     scene!(key_leases::clocks_jump_under_a_lease),
     scene!(key_leases::a_renewal_races_the_reaper),
     scene!(key_leases::disks_are_full_under_a_lease),
+    scene!(key_leases::a_leader_changes_on_full_disks),
     scene!(key_leases::a_command_races_the_reaper),
     scene!(key_leases::a_leader_changes_under_a_credit),
     scene!(key_leases::the_coordinator_is_away_for_a_credit),

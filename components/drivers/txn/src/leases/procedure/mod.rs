@@ -37,9 +37,9 @@ pub type Answering<'a> = BoxFuture<'a, Result<Bytes, Error>>;
 pub struct Procedure {
     /// The number that names the procedure in requests. A procedure whose behaviour changes gets a new number.
     pub number: u32,
-    /// Whether the procedure only rewrites one small record, so that it may run while a disk is full. Keep-alives need
-    /// that, or a full disk would end their leases (X12).
-    pub passes_full_disk: bool,
+    /// Whether the procedure never makes the live data grow, so that a full disk takes its puts like deletes (T8). A
+    /// caller that runs the procedure as a transaction must then use a client from `adding_no_data`.
+    pub adds_no_data: bool,
     /// The procedure's code. The last parameter is the command's argument.
     pub run: for<'a> fn(&'a Leases, &'a Transaction, Bytes) -> Answering<'a>,
 }

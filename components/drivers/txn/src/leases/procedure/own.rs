@@ -16,15 +16,15 @@ use crate::transaction::Transaction;
 
 /// Grants a lease. The argument is the id, the time to live in milliseconds, and then the name of the user who owns the
 /// lease, if there is one (J15).
-pub const GRANT: Procedure = Procedure { number: 1, passes_full_disk: false, run: grant };
+pub const GRANT: Procedure = Procedure { number: 1, adds_no_data: false, run: grant };
 /// Renews a lease (a keep-alive). The argument is the id. The answer is the time to live in milliseconds.
-pub const RENEW: Procedure = Procedure { number: 2, passes_full_disk: true, run: renew::<false> };
+pub const RENEW: Procedure = Procedure { number: 2, adds_no_data: true, run: renew::<false> };
 /// Like `RENEW`, but stores a minute of extra time, the *TTL slack*. The leader then answers the next keep-alives from
 /// memory (X13).
-pub const RENEW_WITH_TTL_SLACK: Procedure = Procedure { number: 5, passes_full_disk: true, run: renew::<true> };
+pub const RENEW_WITH_TTL_SLACK: Procedure = Procedure { number: 5, adds_no_data: true, run: renew::<true> };
 /// Revokes a lease whose keys fit one transaction. The argument is the id. The answer is 1 if the lease was alive, and
 /// otherwise 0.
-pub const REVOKE: Procedure = Procedure { number: 3, passes_full_disk: false, run: revoke };
+pub const REVOKE: Procedure = Procedure { number: 3, adds_no_data: true, run: revoke };
 
 impl Procedure {
     /// Returns whether a command is a keep-alive without TTL slack, and declares exactly the one record that it reads

@@ -67,7 +67,7 @@ impl Leases {
             lease_prefix: self.records().prefix().clone(),
             keys: footprint.keys.clone(),
             ranges: footprint.ranges.iter().cloned().map(message).collect(),
-            passes_full_disk: procedure.passes_full_disk,
+            adds_no_data: procedure.adds_no_data,
             is_renewal: [RENEW.number, RENEW_WITH_TTL_SLACK.number].contains(&procedure.number),
             has_credit: procedure.number == RENEW_WITH_TTL_SLACK.number,
             tickets,

@@ -94,6 +94,10 @@ pub(super) fn authorize(access: &Access, request: &mut Request, is_from_tikv: bo
         // user may send it. Keys that the user may not read are removed from the answer.
         Request::Waits(_) => access.authorize(Need::User)?,
         Request::Prewrite(prewrite) => {
+            // No store can check the promise that a transaction adds no data, and a user who broke it would spend the
+            // space that a full disk needs for its cure (T8). Our client makes the promise without knowing its user's
+            // rights, so the promise is dropped, and the request is not refused.
+            prewrite.adds_no_data = false;
             mutate(access, &prewrite.mutations)?;
             // The first mutation's key is checked already, and is usually the primary. So skip it here.
             let first = prewrite.mutations.first().map(|mutation| &mutation.key);
@@ -142,16 +146,18 @@ pub(super) fn authorize(access: &Access, request: &mut Request, is_from_tikv: bo
 
 /// Authorizes the call of a stored procedure. The leader does not check the keys that a procedure finds while it runs.
 /// Only two procedures name all their keys beforehand: the commit of a transaction, and the simple form of a lease's
-/// keep-alive. So only these run directly (J13).
-fn authorize_command(access: &Access, command: &CommandRequest) -> Result<Way, Refusal> {
+/// keep-alive. So only these run directly (J13). Only the keep-alive may promise to add no data, because its procedure
+/// keeps that promise.
+fn authorize_command(access: &Access, command: &mut CommandRequest) -> Result<Way, Refusal> {
     if command.is_renewal {
         write(access, &command.keys)?;
     }
     mutate(access, &command.mutations)?;
     read(access, command.keys.iter().map(|key| Keys::One(key)).chain(command.ranges.iter().map(keys_of)))?;
-    let has_privilege = command.is_renewal || command.has_credit || command.passes_full_disk;
-    let is_commit = !command.mutations.is_empty() && !has_privilege;
-    Ok(if is_commit || txn::Procedure::is_plain_renewal(command) { Way::Direct } else { Way::Unfit })
+    let is_commit = !command.mutations.is_empty() && !command.is_renewal && !command.has_credit;
+    let is_renewal = txn::Procedure::is_plain_renewal(command);
+    command.adds_no_data &= is_renewal;
+    Ok(if is_commit || is_renewal { Way::Direct } else { Way::Unfit })
 }
 
 /// Converts a range of the protocol for the check of rights. Our client sends a single key as the range up to its

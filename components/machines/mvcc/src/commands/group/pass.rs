@@ -16,9 +16,10 @@ use layer::ReadError;
 use proto::kvrpcpb::{BatchGetResponse, GetResponse, KvPair, Op, ScanRequest, ScanResponse};
 use proto::txn::command_response::{Done, Outcome};
 use proto::txn::{CommandRequest, GroupRequest, Tickets};
-use types::{KeyRange, Timestamp, planted};
+use types::{Growth, KeyRange, Timestamp, planted};
 
 use super::{Group, LOOK_AT, MAX_LOOKS};
+use crate::commands::prewrite::growth_of;
 use crate::commands::read::{Meaning, Reader};
 use crate::commands::walk::{Direction, Query, Row};
 use crate::context::Context;
@@ -93,10 +94,9 @@ impl Latched {
     }
 }
 
-/// Returns whether a full disk refuses a command (T8). Deletes pass a full disk. Keep-alives must pass it too, or a
-/// lease could be revoked while its owner cannot renew it (X12).
+/// Returns whether a command makes the live data grow, so that a full disk refuses it (T8).
 pub(super) fn needs_room(command: &CommandRequest, effect: &Effect) -> bool {
-    !command.passes_full_disk && effect.mutations.iter().any(|mutation| mutation.op() != Op::Del)
+    growth_of(&effect.mutations, command.adds_no_data) == Growth::Grows
 }
 
 pub(super) struct Pass<'a, 'b> {

@@ -43,8 +43,13 @@ pub(in crate::commands) fn enqueue(
 }
 
 /// Returns whether the note of a keep-alive can be dropped after this result: the keep-alive is written, its lease has
-/// ended, or another store leads the region.
+/// ended, or another store leads the region. The note stays if a full disk refuses the keep-alive or lets it wait,
+/// because a revoke may get the next free bytes.
 fn ends_note(result: &Result<Answer, RequestError>) -> bool {
+    // `planted!` switches on a deliberate bug for mutation tests, and is always false in production.
+    if planted!("revoke-passes-waiting-renewal") {
+        return true;
+    }
     matches!(
         result,
         Ok(Answer::Command(CommandResponse { outcome: None | Some(Outcome::Done(_)) }))

@@ -5,7 +5,7 @@ use txn::{Answering, Leases, Procedure, Transaction};
 use types::KeyRange;
 
 /// Answers with the keys from `a` to `c`, and writes nothing.
-pub(crate) const LIST: Procedure = Procedure { number: 100, passes_full_disk: false, run: list };
+pub(crate) const LIST: Procedure = Procedure { number: 100, adds_no_data: false, run: list };
 
 pub(crate) fn listed() -> KeyRange {
     KeyRange::new("a", "d")
