@@ -26,10 +26,13 @@ pub async fn run(
     if !holds.iter().any(|hold| hold.name == *name) {
         return Err(CtlError::Usage(format!("there is no hold {name:?}: `raftyard ctl hold` lists the holds")));
     }
-    confirm(args.yes, &format!("Without the hold {name:?}, its watcher or log backup may have to begin anew."))?;
+    confirm(
+        args.yes,
+        &format!("Without the hold {name:?}, its watcher, log backup or standby stops, and may have to begin anew."),
+    )?;
     let pd = data::connect(args, args.timeout()).await?;
     pd.set_barrier(&format!("{HOLD_BARRIER}{name}").into(), Timestamp::ZERO, Duration::ZERO).await?;
-    output.show(&json!({ "removed": name }), || format!("the hold {name:?} is removed; a running owner sets it again"))
+    output.show(&json!({ "removed": name }), || format!("the hold {name:?} is removed; if its owner runs, that stops"))
 }
 
 fn rows(holds: &[HoldRow]) -> String {

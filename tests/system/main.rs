@@ -23,6 +23,8 @@ mod failpoints;
 mod faults;
 mod flipped_bits;
 mod full_disk;
+mod full_standby;
+mod holds;
 mod hosted;
 mod hostile;
 mod jobs;

@@ -17,13 +17,13 @@ use crate::support::{Cluster, ClusterShape, run};
 
 const PAGE: &str = include_str!("../../docs/standby.md");
 
-fn parsed(said: &str) -> Value {
+pub fn parsed(said: &str) -> Value {
     let answer = said.find('{').and_then(|at| serde_json::Deserializer::from_str(&said[at..]).into_iter().next());
     answer.and_then(Result::ok).unwrap_or_else(|| panic!("no JSON in: {said}"))
 }
 
 /// Waits until a command's output has a text, whether the command succeeds or not.
-async fn says(cluster: &Cluster, words: &[&str], text: &str) {
+pub async fn says(cluster: &Cluster, words: &[&str], text: &str) {
     until(text, async || {
         let (Ok(said) | Err(said)) = cluster.ctl(words);
         if said.contains(text) { Ok(()) } else { Err(said) }

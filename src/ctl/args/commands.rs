@@ -303,7 +303,7 @@ pub enum HoldCommand {
     /// Show all holds, the oldest first.
     #[command(alias = "show")]
     List,
-    /// Remove a hold, so that its old versions can be deleted.
+    /// Remove a hold, so that its old versions can be deleted. Its watcher, log backup or replicator stops.
     Remove {
         /// The hold's name.
         name: String,

@@ -170,7 +170,7 @@ pub struct FollowArgs {
     /// Remove a generation when a later one has this age, such as 7d. Without it, all stay.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub keep: Option<Duration>,
-    /// How long the cluster keeps old versions for a follower that has stopped. With --once, give more than twice the
+    /// How long the cluster keeps old versions for a follower that saves nothing. With --once, give more than twice the
     /// time between two runs.
     #[arg(long, value_name = "DURATION", default_value = "1d", value_parser = duration)]
     pub hold: Duration,

@@ -81,6 +81,7 @@ pub async fn run(args: &CtlArgs, admin: &AdminClient, output: Output, wanted: &W
         wanted,
         unsaved: None,
         unheld: None,
+        held: Bytes::new(),
         next_save: Instant::now(),
         next_hold: Instant::now(),
     };
@@ -145,6 +146,8 @@ struct Watcher<'a> {
     unsaved: Option<Bytes>,
     /// The cursor in the file, until the hold has moved there.
     unheld: Option<Bytes>,
+    /// The cursor at which the hold was last set.
+    held: Bytes,
     next_save: Instant,
     next_hold: Instant,
 }
@@ -197,12 +200,16 @@ impl Watcher<'_> {
             self.unheld = Some(cursor);
             self.next_save = Instant::now() + SAVE_PAUSE;
         }
-        let due =
-            self.wanted.hold.as_ref().zip(self.unheld.clone()).filter(|_| is_last || Instant::now() >= self.next_hold);
+        // A watch that stands still repeats its cursor. Its hold must then run out, or the disks would fill.
+        let moved = self.unheld.clone().filter(|cursor| *cursor != self.held);
+        let due = self.wanted.hold.as_ref().zip(moved).filter(|_| is_last || Instant::now() >= self.next_hold);
         let Some((name, cursor)) = due else { return Ok(()) };
         // Last: a hold that is ahead of the file would let the history of the file's cursor go.
-        match self.watch.hold(name, cursor, self.wanted.hold_for).await {
-            Ok(true) => self.next_hold = Instant::now() + HOLD_PAUSE,
+        match self.watch.hold(name, cursor.clone(), self.wanted.hold_for).await {
+            Ok(true) => {
+                self.held = cursor;
+                self.next_hold = Instant::now() + HOLD_PAUSE;
+            }
             Err(error) if is_last || !error.is_retryable() => return Err(error.into()),
             // The next save tries again.
             Ok(false) | Err(_) => {}

@@ -2,7 +2,7 @@
 //! written segments (K13, K14).
 
 use std::io;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -43,6 +43,7 @@ impl From<WatchError> for Stop {
         match error {
             WatchError::HistoryGone { .. } | WatchError::LateVersion { .. } => Self::Broken(error.to_string()),
             WatchError::Failed(error) => Self::Failed(Failure::from(error).into()),
+            WatchError::HoldRemoved { .. } => Self::Failed(BackupError::Usage(error.to_string())),
             WatchError::NeedsUpgrade { .. } => Self::Failed(BackupError::NotServed(error.to_string())),
             _ => Self::Failed(BackupError::Refused(error.to_string())),
         }
@@ -68,12 +69,43 @@ pub(crate) struct Followed<'a> {
     pub(crate) new_id: &'a (dyn Fn() -> u64 + Sync),
     /// The number of segments that this run has written.
     pub(crate) written: &'a AtomicU64,
+    /// Whether this run has set its hold, or has found it. If the hold is gone after that, somebody has removed it.
+    pub(crate) has_hold: &'a AtomicBool,
 }
 
 impl Followed<'_> {
     pub(crate) async fn watch(&self, start: Start) -> Result<ByteWatch, Stop> {
         let options = WatchOptions::default().order(Order::Cheapest);
-        Ok(self.client.watch(self.id, self.options.base.range.clone(), start, options).await?)
+        Ok(self.client.relying_on_hold().watch(self.id, self.options.base.range.clone(), start, options).await?)
+    }
+
+    /// Moves the hold with this number, and gives it its whole time again. Fails if somebody has removed it.
+    async fn move_hold(&self, number: u64, at: Timestamp) -> Result<(), Stop> {
+        let hold = Hold::new(hold_name(number, self.options.once)).lasting(self.options.hold);
+        let lasts_until = if self.has_hold.load(Ordering::Relaxed) { Timestamp::MAX } else { Timestamp::ZERO };
+        match self.client.renew_hold(&hold, at, lasts_until).await {
+            // A single run beside a follower replaces the follower's hold by its own, and the other way round.
+            Err(WatchError::HoldRemoved { .. }) if self.has_other_kind_of_hold(number).await? => {
+                self.client.set_hold(&hold, at).await?;
+            }
+            renewed => drop(renewed?),
+        }
+        self.has_hold.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    async fn has_other_kind_of_hold(&self, number: u64) -> Result<bool, Stop> {
+        Ok(self.client.has_hold(&hold_name(number, !self.options.once)).await? == Some(true))
+    }
+
+    /// Makes sure that a generation that is resumed has a hold. An existing one is not renewed: a follower whose folder
+    /// is full resumes again and again, and would keep the cluster's old versions for ever (K14).
+    pub(crate) async fn take_up_hold(&self, last: &Segment) -> Result<(), Stop> {
+        if self.client.has_hold(&hold_name(last.origin.hold, self.options.once)).await? != Some(true) {
+            return self.move_hold(last.origin.hold, last.resolved).await;
+        }
+        self.has_hold.store(true, Ordering::Relaxed);
+        Ok(())
     }
 
     /// The next batch of a watch that is not stuck.
@@ -155,7 +187,7 @@ impl Chain<'_> {
             self.last = segment;
             // After the manifest: a crash in between would let the safe point pass changes that are not saved (K14).
             match self.hold(self.last.resolved).await {
-                Err(Stop::Failed(error)) if !options.once => {
+                Err(Stop::Failed(error)) if !options.once && !matches!(error, BackupError::Usage(_)) => {
                     options.tell(FollowEvent::Trouble(format!("the hold was not moved: {error}")));
                 }
                 moved => moved?,
@@ -186,11 +218,8 @@ impl Chain<'_> {
 
     /// Keeps the cluster's history from a timestamp on. A generation without a base has a barrier instead.
     pub(crate) async fn hold(&mut self, at: Timestamp) -> Result<(), Stop> {
-        let Followed { client, options, .. } = self.followed;
         if self.base.is_some() {
-            client
-                .set_hold(&Hold::new(hold_name(self.last.origin.hold, options.once)).lasting(options.hold), at)
-                .await?;
+            self.followed.move_hold(self.last.origin.hold, at).await?;
         }
         Ok(())
     }

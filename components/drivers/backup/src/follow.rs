@@ -40,7 +40,8 @@ const COLLISIONS: usize = 10;
 ///
 /// # Errors
 /// `Usage`, `NotEmpty`, `Key`, `Newer` and `OtherFollower`. Without `once`, a folder or a cluster that refuses is an
-/// error only at the start, and a cluster that does not answer is none.
+/// error only at the start, and a cluster that does not answer is none. The error is `Usage` too if somebody has
+/// removed the follower's hold.
 pub fn follow<'a>(
     cluster: &'a ClusterAccess,
     id: ClusterId,
@@ -63,7 +64,9 @@ async fn run_and_repeat(
     let ids = AtomicU64::new(0);
     let new_id = || Seed(run.id).hash(&[ids.fetch_add(1, Ordering::Relaxed)]);
     let written = AtomicU64::new(0);
-    let followed = Followed { client: cluster.client()?, id, options, new_id: &new_id, written: &written };
+    let has_hold = AtomicBool::new(false);
+    let followed =
+        Followed { client: cluster.client()?, id, options, new_id: &new_id, written: &written, has_hold: &has_hold };
     let began = cluster.regions.now();
     let follower =
         Follower { cluster, followed, folder, run, began, hold: OnceLock::new(), has_record: AtomicBool::new(false) };
@@ -204,6 +207,8 @@ impl<'a> Follower<'a> {
     fn unless_broken<T>(&self, outcome: std::result::Result<T, Stop>) -> Result<Option<T>> {
         match outcome {
             Err(Stop::Broken(cause)) => {
+                // The hold may be lost with the history, and the next generation must set it again.
+                self.followed.has_hold.store(false, Ordering::Relaxed);
                 self.followed.options.tell(FollowEvent::Trouble(format!("the generation has ended: {cause}")));
                 Ok(None)
             }
@@ -231,10 +236,9 @@ impl<'a> Follower<'a> {
         } else if exists(&*folder, ENDED_FILE).await? {
             return Err(Stop::Broken(format!("{} has the cause", path(&*folder, ENDED_FILE))));
         }
+        self.followed.take_up_hold(&last).await?;
         let watch = self.followed.watch(Start::After(last.resolved)).await?;
-        let mut chain = Chain { followed: self.followed, number, folder, watch, last, base: base.timestamp };
-        chain.hold(chain.last.resolved).await?;
-        Ok(Some(chain))
+        Ok(Some(Chain { followed: self.followed, number, folder, watch, last, base: base.timestamp }))
     }
 
     /// Begins the next generation. The old one goes on until it has reached the new base, so no time lies between the

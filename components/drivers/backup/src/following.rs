@@ -27,7 +27,7 @@ pub struct FollowOptions {
     pub renew: Duration,
     /// A generation is removed when a later whole one has begun so long ago. `None` by default, which keeps all.
     pub keep: Option<Duration>,
-    /// How long the cluster keeps its history for a follower that has stopped, from a minute to 30 days; a day by
+    /// How long the cluster keeps its history for a follower that saves nothing, from a minute to 30 days; a day by
     /// default.
     pub hold: Duration,
     /// Gets the follower's news. It must not block.

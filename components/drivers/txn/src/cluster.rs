@@ -108,6 +108,11 @@ pub struct ClusterSession {
     pub range_lock: u64,
     /// The fencing token with which the replicator writes to a standby cluster, or zero for all other clients (M8).
     pub epoch: u64,
+    /// Whether the session's commits carry the promise that the live data do not grow (T8).
+    pub adds_no_data: bool,
+    /// Whether a hold (a named service GC safe point) keeps the history of the session's watches, so that the stores
+    /// need not keep it (W14).
+    pub is_held: bool,
     /// If this is set and commits are unique, the session refuses to take timestamps while the cluster is a standby
     /// (M10).
     pub role_lease: Option<Arc<RoleLease>>,
@@ -137,6 +142,8 @@ impl ClusterSession {
             has_unique_commits: false,
             range_lock: 0,
             epoch: 0,
+            adds_no_data: false,
+            is_held: false,
             role_lease: None,
             old_store_until: Arc::default(),
             short_pages_until: Arc::default(),

@@ -78,6 +78,12 @@ pub trait Oracle: Send + Sync + 'static {
     /// If it has already passed `at`, it stays where it is. A `ttl` of zero removes the barrier.
     fn barrier(&self, name: Bytes, at: Timestamp, ttl: Duration) -> Reply<()>;
 
+    /// Moves a barrier only if it exists, and returns whether it does. A `ttl` of zero only asks. The default returns
+    /// `None`, for an oracle that cannot tell.
+    fn renew_barrier(&self, _name: Bytes, _at: Timestamp, _ttl: Duration) -> Reply<Option<bool>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
+
     /// Returns the cluster's *birth*: a timestamp just below its first one (W21). Returns zero if the cluster has
     /// recorded none.
     fn birth(&self) -> Reply<Timestamp> {
@@ -337,6 +343,16 @@ impl SharedOracle {
     /// See [`Oracle::barrier`].
     pub async fn barrier(&self, name: &Bytes, at: Timestamp, ttl: Duration) -> Result<(), RequestError> {
         self.retry(self.host.now() + QUESTION_TIMEOUT, &|| self.oracle.barrier(name.clone(), at, ttl)).await
+    }
+
+    /// See [`Oracle::renew_barrier`].
+    pub async fn renew_barrier(
+        &self,
+        name: &Bytes,
+        at: Timestamp,
+        ttl: Duration,
+    ) -> Result<Option<bool>, RequestError> {
+        self.retry(self.host.now() + QUESTION_TIMEOUT, &|| self.oracle.renew_barrier(name.clone(), at, ttl)).await
     }
 
     /// See [`Oracle::birth`]. The first answer is cached.

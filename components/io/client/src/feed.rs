@@ -101,6 +101,8 @@ pub struct RemoteWatch {
     /// A timestamp from before the first try. A later try of a watch from "now" starts there.
     began: Timestamp,
     open: Option<Open>,
+    /// The timestamp before which the hold does not expire, or zero if this watch has set none.
+    hold_lasts_until: u64,
 }
 
 struct Open {
@@ -112,7 +114,7 @@ struct Open {
 impl RemoteWatch {
     /// A watch that has asked no server yet. `began` is a new timestamp of the cluster.
     pub fn new(pd: PdClient, preferred: Vec<String>, request: WatchRequest, began: Timestamp) -> Self {
-        Self { servers: Servers::new(pd, preferred), request, began, open: None }
+        Self { servers: Servers::new(pd, preferred), request, began, open: None, hold_lasts_until: 0 }
     }
 
     /// One try to get the next response. A dropped future loses no response.
@@ -134,14 +136,16 @@ impl RemoteWatch {
     }
 
     /// One try to set or move a hold to a cursor, at the server of the last response. Without such a server it gives
-    /// false.
+    /// false. A hold that somebody has removed since the last call is not set again: the server refuses.
     ///
     /// # Errors
     /// See [`FeedError`].
     pub async fn hold(&mut self, name: &str, cursor: Bytes, ttl: Duration) -> Result<bool, FeedError> {
         let Some(Open { server, client, .. }) = &mut self.open else { return Ok(false) };
-        let request = HoldRequest { name: name.to_owned(), cursor, ttl_seconds: ttl.as_secs() };
-        in_time(server, client.hold(request)).await.map(|_| true)
+        let lasts_until = self.hold_lasts_until;
+        let request = HoldRequest { name: name.to_owned(), cursor, ttl_seconds: ttl.as_secs(), lasts_until };
+        self.hold_lasts_until = in_time(server, client.hold(request)).await?.into_inner().lasts_until;
+        Ok(true)
     }
 
     async fn connect(&mut self) -> Result<Open, FeedError> {

@@ -1057,6 +1057,9 @@ pub struct SetGcBarrierRequest {
     pub barrier_ts: u64,
     #[prost(int64, tag = "5")]
     pub ttl_seconds: i64,
+    /// Not PD's: a barrier that does not exist is not set (W14). With a `ttl_seconds` of 0, the request changes nothing.
+    #[prost(bool, tag = "1000")]
+    pub is_renewal: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetGcBarrierResponse {
@@ -1064,6 +1067,9 @@ pub struct SetGcBarrierResponse {
     pub header: ::core::option::Option<ResponseHeader>,
     #[prost(message, optional, tag = "2")]
     pub new_barrier_info: ::core::option::Option<GcBarrierInfo>,
+    /// Not PD's: whether the barrier of a renewal exists. Absent from a coordinator that knows no renewals.
+    #[prost(bool, optional, tag = "1000")]
+    pub exists: ::core::option::Option<bool>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteGcBarrierRequest {

@@ -81,9 +81,17 @@ pub struct HoldRequest {
     /// The hold ends after this time, unless it is set again. 0 for a day.
     #[prost(uint64, tag = "3")]
     pub ttl_seconds: u64,
+    /// From the last response for this hold, or 0. If the hold is gone before this timestamp, somebody has removed it.
+    /// The call then sets no hold, and fails with FAILED_PRECONDITION.
+    #[prost(uint64, tag = "4")]
+    pub lasts_until: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct HoldResponse {}
+pub struct HoldResponse {
+    /// The hold does not expire before this timestamp.
+    #[prost(uint64, tag = "1")]
+    pub lasts_until: u64,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NoticesRequest {
     #[prost(bytes = "bytes", tag = "1")]

@@ -174,6 +174,9 @@ pub struct ChangesRequest {
     /// If any are named, no other version is needed. Sorted by key, and then by commit timestamp.
     #[prost(message, repeated, tag = "13")]
     pub versions: ::prost::alloc::vec::Vec<Position>,
+    /// A hold keeps the reader's history, so the store need not keep it (W14).
+    #[prost(bool, tag = "14")]
+    pub is_held: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChangesResponse {
@@ -283,6 +286,9 @@ pub struct PollRequest {
     /// Not zero: the store first waits like `News`, and the news takes the place of `wanted_ts`.
     #[prost(uint32, tag = "10")]
     pub wait_ms: u32,
+    /// As in `ChangesRequest`.
+    #[prost(bool, tag = "11")]
+    pub is_held: bool,
 }
 /// The *answered* keys are those of the cover, without `unsure` and `behind`. All ranges are plain, sorted, and within
 /// the request's range.

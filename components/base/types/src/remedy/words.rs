@@ -3,8 +3,8 @@
 use std::fmt;
 
 use super::{Condition, Remedy};
-use crate::StoreId;
 use crate::units::Size;
+use crate::{ClusterRole, StoreId};
 
 /// The sentences of a list of remedies, such as "Start stores 2 and 3, or add a store."
 #[derive(Clone, Copy, Debug)]
@@ -110,6 +110,7 @@ fn premise(remedy: &Remedy, condition: Condition) -> String {
                 ["store", _, store, ..] => format!("store {store} is"),
                 ["recover", "--failed", stores, ..] if stores.contains(',') => "the failed stores are".to_owned(),
                 ["recover", "--failed", store, ..] => format!("store {store} is"),
+                ["hold", _, ClusterRole::FALLBACK_HOLD] => "the way back to the last consistent state is".to_owned(),
                 ["hold", ..] => "the hold's owner is".to_owned(),
                 ["upgrade", ..] => "a way back to the earlier release is".to_owned(),
                 _ => "it is".to_owned(),

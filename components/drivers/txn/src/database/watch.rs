@@ -71,7 +71,8 @@ impl Database {
         Pending::new(Box::pin(async move { client?.set_hold(&hold, at).await }))
     }
 
-    /// Ends a hold, if it exists. A watch with this hold sets it again, so drop the watch first.
+    /// Ends a hold, if it exists. Drop a watch with this hold first: it would end with `HoldRemoved`, or in an
+    /// embedded store set the hold again.
     ///
     /// # Errors
     /// `Invalid` for a bad name; `Failed` as for [`watch`](Self::watch).

@@ -55,6 +55,13 @@ pub enum WatchError {
         /// The timestamp of its commit.
         commit: Timestamp,
     },
+    /// Somebody has removed the hold (a named service GC safe point) while its owner was running, as an operator does
+    /// to free a full disk. The owner does not set it again.
+    #[error("the hold {name:?} was removed, so its owner stops: start the owner again only if it is still needed")]
+    HoldRemoved {
+        /// The name of the hold.
+        name: String,
+    },
     /// The store is closed, a request was refused permanently, or the coordinator has not answered while the watch was
     /// being opened. The last cursor stays valid.
     #[error(transparent)]
@@ -70,6 +77,7 @@ impl WatchError {
             Self::NeedsUpgrade { .. } => "RY-TXN-009",
             Self::Invalid { .. } => "RY-TXN-010",
             Self::LateVersion { .. } => "RY-TXN-011",
+            Self::HoldRemoved { .. } => "RY-TXN-012",
             Self::Failed(error) => return error.code(),
         })
     }

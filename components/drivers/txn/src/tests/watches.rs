@@ -17,10 +17,10 @@ use types::{ClusterId, KeyRange, SafePoints, Timestamp};
 
 use super::polled::PolledStores;
 use super::world::{Fate, SECOND, World};
-use crate::Protocol;
 use crate::watch::{
     Batch, ByteWatch, Change, Cursor, Hold, Limits, Order, Spare, Stall, Start, WatchError, WatchOptions,
 };
+use crate::{GcConfig, Protocol};
 
 const CLUSTER: ClusterId = ClusterId(7);
 /// Limits with which each batch has one change, and each round two.
@@ -459,6 +459,41 @@ fn a_hold_keeps_the_history_of_a_cursor_and_follows_the_watch() {
     let oldest = collect(&mut world);
     assert_eq!(world.run(client.set_hold(&hold, cursor.timestamp())), Err(WatchError::HistoryGone { oldest }));
     assert!(collect(&mut world) > oldest);
+}
+
+#[test]
+fn a_watch_sets_an_expired_hold_again_and_ends_at_a_removed_one() {
+    let mut world = World::new(&[]);
+    let client = world.client.clone();
+    let mut watch = world.watch(Start::Now, options().hold(Hold::new("jobs").lasting(8 * SECOND)));
+    world.pass(10 * SECOND);
+    assert_eq!(world.run(client.has_hold("jobs")), Ok(Some(false)));
+    (0..3).for_each(|_| drop(world.batch(&mut watch)));
+    assert_eq!(world.run(client.has_hold("jobs")), Ok(Some(true)));
+
+    world.run(client.remove_hold("jobs")).unwrap();
+    let error = (0..10).find_map(|_| world.run(watch.next()).unwrap().err());
+    assert_eq!(error, Some(WatchError::HoldRemoved { name: "jobs".to_owned() }));
+    assert_eq!(world.run(client.has_hold("jobs")), Ok(Some(false)));
+}
+
+/// The owner of a hold is stuck, and reads the same changes again and again.
+#[test]
+fn a_reader_that_relies_on_a_hold_keeps_no_history_itself() {
+    for is_held in [false, true] {
+        let mut world = World::with(&[], GcConfig { life_time: 4 * SECOND, walks: false, ..GcConfig::default() });
+        let client = if is_held { world.client.relying_on_hold() } else { world.client.clone() };
+        let start = world.present();
+        world.put(&["a"], "1");
+        for _ in 0..10 {
+            let mut watch = world.run(client.watch(CLUSTER, KeyRange::all(), Start::After(start), options())).unwrap();
+            world.batch(&mut watch);
+            world.run(client.snapshot(start).get("a")).unwrap();
+            world.pass(SECOND);
+        }
+        let now = world.present();
+        assert_eq!(world.run(client.collect(now)).unwrap().txn == now, is_held);
+    }
 }
 
 #[test]

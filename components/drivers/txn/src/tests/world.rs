@@ -430,4 +430,16 @@ impl Oracle for Wire {
         self.0.barriers.lock().insert(name, (at, self.0.now() + ttl));
         self.answer(())
     }
+
+    fn renew_barrier(&self, name: Bytes, at: Timestamp, ttl: Duration) -> Reply<Option<bool>> {
+        if self.0.denies_barriers.load(Ordering::SeqCst) {
+            return ready(Err(denial())).boxed();
+        }
+        let mut barriers = self.0.barriers.lock();
+        let exists = barriers.get(&name).is_some_and(|(_, end)| *end > self.0.now());
+        if exists && !ttl.is_zero() {
+            barriers.insert(name, (at, self.0.now() + ttl));
+        }
+        self.answer(Some(exists))
+    }
 }

@@ -9,7 +9,7 @@ use futures::FutureExt;
 use layer::BoxFuture;
 use mvcc::history;
 use proto::kvrpcpb::ScanRequest;
-use types::{Instant, KeyRange, RequestError, Timestamp, successor};
+use types::{Instant, KeyRange, Timestamp, successor};
 
 use super::cursor::Cursor;
 use crate::client::Client;
@@ -93,24 +93,66 @@ impl Client {
     /// `HistoryGone` if the safe point has already passed `at`; `Invalid` for a bad name or TTL; `Failed` when the
     /// coordinator does not answer.
     pub async fn set_hold(&self, hold: &Hold, at: Timestamp) -> Result<(), WatchError> {
-        let name = barrier_name(&hold.name)?;
+        self.renew_hold(hold, at, Timestamp::ZERO).await.map(drop)
+    }
+
+    /// Like [`set_hold`](Self::set_hold), for an owner that must stop when somebody removes its hold. Returns a
+    /// timestamp before which the hold does not expire.
+    ///
+    /// `lasts_until` is the result of the last call, or zero in the first one. A hold that is gone before that
+    /// timestamp was removed. The coordinator keeps the holds of log backups and standbys after they have expired
+    /// (K17), so their owners pass `Timestamp::MAX`.
+    ///
+    /// # Errors
+    /// `HoldRemoved`, and the errors of `set_hold`.
+    #[doc(hidden)]
+    pub async fn renew_hold(
+        &self,
+        hold: &Hold,
+        at: Timestamp,
+        lasts_until: Timestamp,
+    ) -> Result<Timestamp, WatchError> {
+        barrier_name(&hold.name)?;
         if !(MIN_TTL..=MAX_TTL).contains(&hold.ttl) {
             return Err(WatchError::invalid(format!("a hold cannot last {:?}: give from 1 s to 30 days", hold.ttl)));
         }
         let cluster = self.cluster();
         // Check before the barrier is set, so that a call with a too old timestamp does not move a hold that is in use.
         check_history(cluster, &KeyRange::all(), at).await?;
-        cluster.oracle().barrier(&name, at, hold.ttl).await.map_err(Error::from)?;
+        let lasts_until = move_barrier(cluster, hold, at, lasts_until).await?;
         // Check again, because the safe point may have passed `at` just before the barrier was set. Such a barrier
         // protects nothing and only blocks GC, so it is removed.
         let checked = check_history(cluster, &KeyRange::all(), at).await;
         if matches!(checked, Err(WatchError::HistoryGone { .. })) {
             drop(self.remove_hold(&hold.name).await);
         }
-        checked
+        checked.map(|()| lasts_until)
     }
 
-    /// Ends a hold, if it exists. A watch with this hold sets it again, so drop the watch first.
+    /// Returns whether the coordinator has a hold, and does not renew it. The hold of a log backup or of a standby
+    /// counts after it has expired too. Returns `None` if the coordinator cannot tell.
+    ///
+    /// # Errors
+    /// `Invalid` for a bad name; `Failed` when the coordinator does not answer.
+    #[doc(hidden)]
+    pub async fn has_hold(&self, name: &str) -> Result<Option<bool>, WatchError> {
+        let name = barrier_name(name)?;
+        Ok(self.cluster().oracle().renew_barrier(&name, Timestamp::ZERO, Duration::ZERO).await.map_err(Error::from)?)
+    }
+
+    /// Returns the same client for the owner of a hold, whose reads then keep no old versions. Usually each store keeps
+    /// the versions that its recent readers need (T19). An owner that is stuck and reads the same changes again and
+    /// again would so keep them beyond the end of its hold.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn relying_on_hold(&self) -> Self {
+        self.clone().changed(|cluster| {
+            *cluster = cluster.in_background();
+            cluster.is_held = true;
+        })
+    }
+
+    /// Ends a hold, if it exists. A watch with this hold then ends with `HoldRemoved`, so drop the watch first.
     ///
     /// # Errors
     /// `Invalid` for a bad name; `Failed` when the coordinator does not answer.
@@ -120,47 +162,90 @@ impl Client {
     }
 }
 
+/// Sets the barrier of a hold, unless that is gone before the timestamp `lasts_until`. Returns the timestamp before
+/// which the barrier now does not expire. Barriers expire by the time of the TSO, so no other clock could tell an
+/// expired hold from a removed one.
+async fn move_barrier(
+    cluster: &ClusterSession,
+    hold: &Hold,
+    at: Timestamp,
+    lasts_until: Timestamp,
+) -> Result<Timestamp, WatchError> {
+    let name = barrier_name(&hold.name)?;
+    let before = cluster.timestamp().await?;
+    let exists = if before < lasts_until {
+        cluster.oracle().renew_barrier(&name, at, hold.ttl).await.map_err(Error::from)?
+    } else {
+        None
+    };
+    // Take a new timestamp, because the hold may have expired during the request.
+    if exists == Some(false) && cluster.timestamp().await? < lasts_until {
+        return Err(WatchError::HoldRemoved { name: hold.name.clone() });
+    }
+    if exists != Some(true) {
+        cluster.oracle().barrier(&name, at, hold.ttl).await.map_err(Error::from)?;
+    }
+    Ok(before.plus(hold.ttl))
+}
+
 /// Moves the hold of a running watch forward. The hold stays one renewal period behind the delivered batches, because a
 /// consumer needs time to save a cursor after receiving it.
 pub(super) struct Renewal {
     cluster: ClusterSession,
-    name: Bytes,
-    ttl: Duration,
+    hold: Hold,
     due: Instant,
     /// The timestamp that the cursor had at the last renewal. The next renewal moves the hold there.
     earlier: Timestamp,
-    /// The request to the coordinator that is in flight.
-    question: Option<BoxFuture<'static, Result<(), RequestError>>>,
+    /// The hold does not expire before this timestamp.
+    lasts_until: Timestamp,
+    /// The requests to the coordinator that are in flight. They give the next `lasts_until`.
+    question: Option<BoxFuture<'static, Result<Timestamp, WatchError>>>,
 }
 
 impl Renewal {
     /// Sets the hold at `at`, and schedules its first renewal.
     pub(super) async fn begin(client: &Client, hold: &Hold, at: Timestamp) -> Result<Self, WatchError> {
-        client.set_hold(hold, at).await?;
+        let lasts_until = client.renew_hold(hold, at, Timestamp::ZERO).await?;
         let cluster = client.cluster().clone();
         let due = cluster.host().now() + period(hold.ttl);
-        Ok(Self { cluster, name: barrier_name(&hold.name)?, ttl: hold.ttl, due, earlier: at, question: None })
+        Ok(Self { cluster, hold: hold.clone(), due, earlier: at, lasts_until, question: None })
     }
 
     /// Renews the hold if that is due. The watch calls this whenever the consumer asks for a batch. `given` is the
     /// timestamp of the last cursor that the consumer has received.
     ///
-    /// Returns an error only if the user has lost the permission to set holds.
-    pub(super) fn poll(&mut self, given: Timestamp, context: &mut Context<'_>) -> Option<Error> {
+    /// Returns an error only if the hold is gone before its time, or the user has lost the permission to set holds.
+    pub(super) fn poll(&mut self, given: Timestamp, context: &mut Context<'_>) -> Option<WatchError> {
         let now = self.cluster.host().now();
         if now >= self.due {
-            self.due = now + period(self.ttl);
-            let at = std::mem::replace(&mut self.earlier, given);
-            let cluster = self.cluster.clone();
-            let name = self.name.clone();
-            let ttl = self.ttl;
-            // A failure is not retried before the next renewal. If the safe point passes the cursor meanwhile, the
-            // watch gets `HistoryGone`.
-            self.question = Some(Box::pin(async move { cluster.oracle().barrier(&name, at, ttl).await }));
+            self.due = now + period(self.hold.ttl);
+            self.question = Some(self.renew(given));
+            self.earlier = given;
         }
         let Poll::Ready(answer) = self.question.as_mut()?.poll_unpin(context) else { return None };
         self.question = None;
-        answer.err().map(Error::from).filter(Error::is_denied)
+        match answer {
+            Ok(lasts_until) => self.lasts_until = lasts_until,
+            // A failure is not retried before the next renewal. If the safe point passes the cursor meanwhile, the
+            // watch gets `HistoryGone`.
+            Err(WatchError::Failed(error)) if !error.is_denied() => {}
+            Err(error) => return Some(error),
+        }
+        None
+    }
+
+    fn renew(&self, given: Timestamp) -> BoxFuture<'static, Result<Timestamp, WatchError>> {
+        let cluster = self.cluster.clone();
+        let hold = self.hold.clone();
+        let Self { earlier, lasts_until, .. } = *self;
+        Box::pin(async move {
+            let moved = move_barrier(&cluster, &hold, earlier, lasts_until).await;
+            // A recovery ends all holds together with the history (U12). The consumer must then hear of the history.
+            if matches!(moved, Err(WatchError::HoldRemoved { .. })) {
+                check_history(&cluster, &KeyRange::all(), given).await?;
+            }
+            moved
+        })
     }
 }
 

@@ -47,7 +47,7 @@ pub struct WatchOptions {
     /// sets it at its start, and moves it forward while the watch is read. The hold remains after the watch has ended.
     ///
     /// The hold stays behind the batches by a minute, or by a quarter of its TTL if that is less. So save each cursor
-    /// within that time.
+    /// within that time. If somebody removes the hold, the watch ends with `HoldRemoved`.
     pub hold: Option<Hold>,
     /// For tests: the watch always reads region by region, with `Changes` requests. It never takes the faster way,
     /// which asks a store for the recent changes of all its regions at once (W11).

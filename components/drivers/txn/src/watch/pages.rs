@@ -72,6 +72,7 @@ impl Pages {
             wants_previous: self.options.previous,
             pushed,
             max_bytes: self.options.limits.batch_bytes as u64,
+            is_held: self.cluster.is_held,
             ..ChangesRequest::default()
         }
     }

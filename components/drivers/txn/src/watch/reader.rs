@@ -161,7 +161,7 @@ impl Reader {
 
     fn keep_history(&mut self) {
         let host = self.cluster.host();
-        if host.now().since(self.history_kept) >= HISTORY_PERIOD {
+        if !self.cluster.is_held && host.now().since(self.history_kept) >= HISTORY_PERIOD {
             self.history_kept = host.now();
             host.spawn(keep_history(&self.cluster, &self.cursor));
         }

@@ -202,7 +202,7 @@ impl Stores {
     pub(super) fn poll(&self, id: StoreId, request: &PollRequest) -> Flying {
         let KeyRange { start: start_key, end: end_key } = self.range.clone();
         let token = self.stores[&id].token.clone();
-        self.call(id, PollRequest { start_key, end_key, token, ..request.clone() })
+        self.call(id, PollRequest { start_key, end_key, token, is_held: self.cluster.is_held, ..request.clone() })
     }
 
     /// Applies an answer's changes to the store's cover, and returns the cover. An unchanged cover stays the same

@@ -214,7 +214,7 @@ impl Stream for ByteWatch {
             renewal.poll(watch.repeat.as_ref().map_or(watch.start, |last| last.cursor.timestamp()), context)
         });
         let polled = match refusal {
-            Some(refusal) => Poll::Ready(Some(Err(WatchError::Failed(refusal)))),
+            Some(refusal) => Poll::Ready(Some(Err(refusal))),
             None => batches.poll_next_unpin(context),
         };
         let next = match polled {

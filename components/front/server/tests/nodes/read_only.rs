@@ -338,7 +338,7 @@ fn a_reader_watches_and_neither_sets_a_hold_nor_decides_the_kind() {
         client.transact(put).await.unwrap();
         while stream.message().await.unwrap().unwrap().changes.is_empty() {}
         assert_refused(
-            feed.hold(HoldRequest { name: "reports".to_owned(), cursor, ttl_seconds: 0 }).await.map_err(said),
+            feed.hold(HoldRequest { name: "reports".to_owned(), cursor, ..Default::default() }).await.map_err(said),
         );
     });
 }

@@ -103,7 +103,8 @@ fn a_stream_resumes_at_another_server_and_its_server_stops_without_it() {
             open(other, Some(Start::Cursor(first.clone()))).await
         };
         let mut feed = FeedClient::new(channel(other).await);
-        let hold = |cursor: &Bytes| HoldRequest { name: "cache".to_owned(), cursor: cursor.clone(), ttl_seconds: 0 };
+        let hold =
+            |cursor: &Bytes| HoldRequest { name: "cache".to_owned(), cursor: cursor.clone(), ..Default::default() };
         feed.hold(hold(&first)).await.unwrap();
         forget().await.unwrap();
         feed.hold(hold(&Bytes::new())).await.unwrap();

@@ -133,7 +133,7 @@ async fn set_barrier(client: &mut Client, name: &str, barrier_ts: u64, ttl_secon
         barrier_id: name.to_owned(),
         barrier_ts,
         ttl_seconds,
-        keyspace_scope: None,
+        ..Default::default()
     };
     soon(client.set_gc_barrier(request)).await.unwrap().into_inner()
 }

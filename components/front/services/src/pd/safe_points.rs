@@ -115,11 +115,16 @@ pub(super) async fn advance_gc(
 /// Sets a barrier. If the txn safe point has already passed the barrier's timestamp, the answer names that safe point.
 pub(super) async fn set_barrier(bridge: Bridge, request: SetGcBarrierRequest) -> Result<SetGcBarrierResponse, Refusal> {
     let name = Bytes::from(request.barrier_id);
-    if request.ttl_seconds <= 0 || name == COLLECTOR {
+    let least_seconds = if request.is_renewal { 0 } else { 1 };
+    if request.ttl_seconds < least_seconds || name == COLLECTOR {
         return Err(Refusal::invalid("a barrier needs ttl_seconds above 0, and another id than gc_worker"));
     }
     let at = Timestamp(request.barrier_ts);
     let ttl = Duration::from_secs(request.ttl_seconds.cast_unsigned());
+    if request.is_renewal {
+        let exists = bridge.ask(|reply| Change::RenewBarrier { name: name.clone(), at, ttl, reply }).await?;
+        return Ok(SetGcBarrierResponse { exists: Some(exists), ..Default::default() });
+    }
     let barrier = bridge.ask(|reply| Change::SetBarrier { name: name.clone(), at, ttl, reply }).await?;
     let new_barrier_info = convert::gc_barrier(&name, barrier, bridge.unix_ms());
     Ok(SetGcBarrierResponse { new_barrier_info, ..Default::default() })

@@ -64,6 +64,10 @@ impl Oracle for StoreOracle {
         Oracle::barrier(&self.pd, name, at, ttl)
     }
 
+    fn renew_barrier(&self, name: Bytes, at: Timestamp, ttl: Duration) -> Reply<Option<bool>> {
+        Oracle::renew_barrier(&self.pd, name, at, ttl)
+    }
+
     fn birth(&self) -> Reply<Timestamp> {
         Oracle::birth(&self.pd)
     }

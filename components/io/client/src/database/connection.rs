@@ -140,4 +140,8 @@ impl Oracle for Connection {
     fn barrier(&self, name: Bytes, at: Timestamp, ttl: Duration) -> Reply<()> {
         self.unless_ended(self.links.pd.barrier(name, at, ttl))
     }
+
+    fn renew_barrier(&self, name: Bytes, at: Timestamp, ttl: Duration) -> Reply<Option<bool>> {
+        self.unless_ended(Oracle::renew_barrier(&self.links.pd, name, at, ttl))
+    }
 }

@@ -44,4 +44,9 @@ impl Oracle for PdClient {
         let pd = self.clone();
         Box::pin(async move { Ok(pd.set_barrier(&name, at, ttl).await?) })
     }
+
+    fn renew_barrier(&self, name: Bytes, at: Timestamp, ttl: Duration) -> Reply<Option<bool>> {
+        let pd = self.clone();
+        Box::pin(async move { Ok(Self::renew_barrier(&pd, &name, at, ttl).await?) })
+    }
 }

@@ -82,12 +82,12 @@ impl PdClient {
         if ttl.is_zero() {
             return self.update_service(name, at, 0).await.map(drop);
         }
-        let ttl_seconds = i64::try_from(ttl.as_millis().div_ceil(1000)).unwrap_or(i64::MAX).max(1);
+        let ttl_seconds = whole_seconds(ttl).max(1);
         if !self.lacks_gc_state() {
-            match self.set_gc_barrier(name, at, ttl_seconds).await {
+            match self.set_gc_barrier(name, at, ttl_seconds, false).await {
                 // An older pd-server does not know the call, and a newer one refuses a late barrier.
                 Err(error) if !error.is_retryable() => {}
-                answer => return answer,
+                answer => return answer.map(drop),
             }
         }
         let oldest = self.update_service(name, at, ttl_seconds).await?;
@@ -96,6 +96,18 @@ impl PdClient {
             self.update_service(name, oldest, ttl_seconds).await?;
         }
         Ok(())
+    }
+
+    /// Moves a barrier only if it exists, and gives whether it does. A time of zero only asks. pd-server and earlier
+    /// releases cannot tell: they give `None`, and may have set the barrier.
+    pub async fn renew_barrier(&self, name: &Bytes, at: Timestamp, ttl: Duration) -> Result<Option<bool>, PdError> {
+        if self.lacks_gc_state() {
+            return Ok(None);
+        }
+        match self.set_gc_barrier(name, at, whole_seconds(ttl), true).await {
+            Err(error) if !error.is_retryable() => Ok(None),
+            answer => answer,
+        }
     }
 
     fn lacks_gc_state(&self) -> bool {
@@ -112,7 +124,13 @@ impl PdClient {
         Ok(SafePoints { gc, txn: gc.max(Timestamp(state.txn_safe_point)), history, role })
     }
 
-    async fn set_gc_barrier(&self, name: &Bytes, at: Timestamp, ttl_seconds: i64) -> Result<(), PdError> {
+    async fn set_gc_barrier(
+        &self,
+        name: &Bytes,
+        at: Timestamp,
+        ttl_seconds: i64,
+        is_renewal: bool,
+    ) -> Result<Option<bool>, PdError> {
         let barrier_id = String::from_utf8_lossy(name).into_owned();
         let request = pdpb::SetGcBarrierRequest {
             header: None,
@@ -120,9 +138,9 @@ impl PdClient {
             barrier_id,
             barrier_ts: at.get(),
             ttl_seconds,
+            is_renewal,
         };
-        call!(self, "SetGCBarrier", set_gc_barrier, request).await?;
-        Ok(())
+        Ok(call!(self, "SetGCBarrier", set_gc_barrier, request).await?.exists)
     }
 
     async fn advance_txn(&self, to: Timestamp) -> Result<Timestamp, PdError> {
@@ -152,4 +170,9 @@ impl PdClient {
         let answer = call!(self, "UpdateServiceGCSafePoint", update_service_gc_safe_point, request).await?;
         Ok(Timestamp(answer.min_safe_point))
     }
+}
+
+/// Rounds a time up.
+fn whole_seconds(time: Duration) -> i64 {
+    i64::try_from(time.as_millis().div_ceil(1000)).unwrap_or(i64::MAX)
 }

@@ -364,6 +364,17 @@ pub enum Change {
         /// Receives the barrier as it was set.
         reply: Reply<Barrier>,
     },
+    /// Moves a barrier like `SetBarrier`, but only if it exists. So its owner does not undo a removal (W14).
+    RenewBarrier {
+        /// The barrier's name.
+        name: Bytes,
+        /// The timestamp that the safe points must not pass.
+        at: Timestamp,
+        /// The time until the barrier expires. With zero, the request changes nothing.
+        ttl: Duration,
+        /// Receives whether the barrier exists.
+        reply: Reply<bool>,
+    },
     /// Removes a barrier.
     DeleteBarrier {
         /// The barrier's name.
@@ -486,6 +497,7 @@ impl Change {
             Self::AdvanceGcSafePoint { reply, .. } => reply.answer(Err(error)),
             Self::AdvanceTxnSafePoint { reply, .. } => reply.answer(Err(error)),
             Self::SetBarrier { reply, .. } => reply.answer(Err(error)),
+            Self::RenewBarrier { reply, .. } => reply.answer(Err(error)),
             Self::DeleteBarrier { reply, .. } => reply.answer(Err(error)),
             Self::UpdateServiceSafePoint { reply, .. } => reply.answer(Err(error)),
         }

@@ -127,6 +127,9 @@ impl MetaUpdate<'_> {
             Change::SetBarrier { name, at: timestamp, ttl, reply } => {
                 reply.hold(self.set_barrier(at, name, timestamp, ttl))
             }
+            Change::RenewBarrier { name, at: timestamp, ttl, reply } => {
+                reply.hold(self.renew_barrier(at, name, timestamp, ttl))
+            }
             Change::DeleteBarrier { name, reply } => reply.hold(Ok(self.delete_barrier(&name))),
             Change::UpdateServiceSafePoint { service, ttl_seconds, safe_point, reply } => {
                 reply.hold(self.update_service(at, service, ttl_seconds, safe_point))

@@ -168,6 +168,21 @@ impl MetaUpdate<'_> {
         Ok(barrier)
     }
 
+    /// Moves a barrier if it exists, and returns whether it does. A `ttl` of zero leaves the barrier as it is.
+    pub(super) fn renew_barrier(
+        &mut self,
+        at: Moment,
+        name: Bytes,
+        timestamp: Timestamp,
+        ttl: Duration,
+    ) -> Result<bool, CoordinatorError> {
+        let exists = self.meta.barriers.contains_key(&name);
+        if exists && !ttl.is_zero() {
+            self.set_barrier(at, name, timestamp, ttl)?;
+        }
+        Ok(exists)
+    }
+
     fn put_barrier(&mut self, name: Bytes, barrier: Barrier) {
         self.write(&Record::Barrier(name.clone(), barrier));
         Arc::make_mut(&mut self.meta.barriers).insert(name, barrier);

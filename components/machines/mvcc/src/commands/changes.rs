@@ -59,8 +59,10 @@ pub(super) fn changes(
             return Ok(Step::Answer(ChangesResponse { oldest_ts: oldest.0, ..ChangesResponse::default() }));
         }
         // A watch's request counts as background work, which does not usually hold the GC safe point back. Hold it back
-        // here, because an active watch needs its history (T19).
-        context.mvcc.note_used(needed);
+        // here, because an active watch needs its history (T19), unless a hold decides how long that history stays.
+        if !request.is_held {
+            context.mvcc.note_used(needed);
+        }
     }
     let page = match page {
         Some(page) => page,

@@ -30,7 +30,9 @@ pub(super) fn read(mvcc: &Mvcc, round: &Round, resolved: Resolved, room: Room) -
     if round.needed() < oldest {
         return Ok(Box::new(PollResponse { oldest_ts: oldest.0, ..PollResponse::default() }));
     }
-    mvcc.note_used(round.needed());
+    if !round.request.is_held {
+        mvcc.note_used(round.needed());
+    }
     let data = Arc::clone(&resolved.data);
     let response = whole_store::read(&*data, room, |turn| fill(turn, round, resolved))?;
     Ok(Box::new(PollResponse { keeps_range_deletes: mvcc.keeps_range_deletes(), has_true_cover: true, ..response }))

@@ -45,11 +45,17 @@ fn standstill(poll: &Poll, summary: &RegionSummary, unix_ms: u64) -> Option<Prob
     let unavailable: BTreeSet<u64> =
         summary.lost.keys().chain(&summary.frozen).chain(&summary.stalled).copied().collect();
     let holds = |barrier: &&Barrier| barrier.holds(points.txn) && barrier.expired_at >= (unix_ms / 1000) as i64;
-    // A hold that is too old has a problem of its own.
+    // A hold that is too old has a problem of its own. Its owner's reads may also make the stores set barriers, just
+    // below the hold. These belong to no transaction.
+    let is_under_hold = |barrier: &Barrier| {
+        let mut holds = poll.barriers.iter().filter(holds).filter(|other| matches!(other.owner(), Owner::Hold(_)));
+        holds.any(|hold| hold.safe_point.saturating_sub(1) <= barrier.safe_point)
+    };
     let is_planned = |barrier: &&Barrier| match barrier.owner() {
         Owner::Hold(_) => true,
         Owner::Backup => age <= BACKUP_SECONDS,
-        Owner::Store(_) | Owner::Other => false,
+        Owner::Store(_) => is_under_hold(barrier),
+        Owner::Other => false,
     };
     let holders = || poll.barriers.iter().filter(holds);
     let unplanned = holders().filter(|barrier| !is_planned(barrier)).min_by_key(|barrier| barrier.safe_point);

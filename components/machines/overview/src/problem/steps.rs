@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use types::remedy::Condition;
 use types::{Remedy, StoreId};
 
 use super::NAMED;
@@ -9,12 +10,16 @@ use crate::answers::{Region, Store};
 use crate::balance::{Constraint, Op};
 use crate::isolation::Locations;
 use crate::poll::{PendingFinding, Poll};
+use crate::watches::HoldRow;
 
 /// The default of `schedule.low-space-ratio`.
 const LOW_SPACE_RATIO: f64 = 0.8;
 
 /// New space brings the used part of a disk so far below that ratio.
 const SPACE_MARGIN: f64 = 0.05;
+
+/// A hold that is older than the life time of old versions by more than this keeps garbage.
+const HOLD_SLACK_SECONDS: u64 = 5;
 
 /// The steps that bring these stores back, as far as they are silent or cut off. A store that was given up cannot
 /// return, and neither can one whose server runs as another store.
@@ -41,7 +46,7 @@ pub(super) fn cuts(poll: &Poll) -> impl Iterator<Item = [StoreId; 2]> {
     })
 }
 
-/// The steps for stores that lack space: more space, other stores for their replicas, or fewer keys.
+/// The steps for stores that lack space: more space, other stores for their replicas, fewer holds, or fewer keys.
 pub(super) fn space(poll: &Poll, stores: &BTreeSet<u64>) -> Vec<Remedy> {
     let lacking = poll.stores.iter().filter(|store| stores.contains(&store.store.id));
     let mut remedies = Vec::from_iter(lacking.take(NAMED).map(|store| free_space(poll, store)));
@@ -49,9 +54,30 @@ pub(super) fn space(poll: &Poll, stores: &BTreeSet<u64>) -> Vec<Remedy> {
     let regions = poll.regions.iter().filter(|region| region.peers.iter().any(|peer| is_lacking(peer.store_id)));
     // Replicas that have a place may still stay, so a wait would promise too much.
     remedies.extend(new_server(poll, regions, |_, store| is_lacking(store)));
+    remedies.extend(remove_holds(poll));
     // A standby takes no deletes.
     remedies.extend(poll.standby.is_none().then(Remedy::delete_any_keys));
     remedies
+}
+
+/// The removals of the holds that keep old versions beyond their life time. Under such a hold a delete frees nothing,
+/// so these steps come before the deletes.
+pub(super) fn remove_holds(poll: &Poll) -> Vec<Remedy> {
+    let life_time = poll.collections().map(|(_, collection)| collection.life_time_seconds).max().unwrap_or_default();
+    let keeps_garbage = |hold: &&HoldRow| hold.left_seconds > 0 && hold.age_seconds > life_time + HOLD_SLACK_SECONDS;
+    let holds = poll.holds.iter().filter(keeps_garbage);
+    holds.filter_map(|hold| remove_hold(&hold.name, Condition::NotWanted)).take(NAMED).collect()
+}
+
+/// The removal of a hold, whose owner stops after that.
+pub(super) fn remove_hold(hold: &str, only_if: Condition) -> Option<Remedy> {
+    // Users choose the name. Words cannot show a command with such a character, so that it can be pasted.
+    if hold.contains(|letter: char| letter.is_control() || letter == '`') {
+        return None;
+    }
+    let end_of_flags = hold.starts_with('-').then_some("--");
+    let args = ["hold", "remove"].into_iter().chain(end_of_flags).chain([hold]).map(str::to_owned).collect();
+    Some(Remedy::RunIrreversible { args, only_if })
 }
 
 /// So much more space that the store is no longer low on space.

@@ -784,6 +784,8 @@ fn a_hold_or_a_backup_within_its_time_is_no_problem() {
     let (hold, backup) = ("raftyard-hold-backup-once/7", "raftyard-backup-51");
     assert!(!is_stuck(200_000, false, &[hold]) && !is_stuck(3600, true, &[backup]));
     assert!(!is_stuck(3600, true, &[]), "the hold has just moved");
+    let store = "raftyard-store-1-40";
+    assert!(is_stuck(3600, true, &[store]) && !is_stuck(3600, true, &[hold, store]), "the hold's owner reads there");
     assert!(is_stuck(200_000, true, &[backup]) && is_stuck(3600, true, &[hold, "forgotten"]));
 }
 

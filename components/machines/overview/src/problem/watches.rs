@@ -76,13 +76,7 @@ fn of_hold(poll: &Poll, HoldRow { name, age_seconds, left_seconds, .. }: &HoldRo
 
 /// The removal of a hold, whose owner cannot go on after that. No step starts the owner, so the kind's page follows.
 pub(super) fn give_up(kind: Kind, hold: &str, only_if: Condition) -> Vec<Remedy> {
-    // Users choose the name. Words cannot show a command with such a character, so that it can be pasted.
-    if hold.contains(|letter: char| letter.is_control() || letter == '`') {
-        return Vec::new();
-    }
-    let end_of_flags = hold.starts_with('-').then_some("--");
-    let args = ["hold", "remove"].into_iter().chain(end_of_flags).chain([hold]).map(str::to_owned).collect();
-    vec![Remedy::RunIrreversible { args, only_if }, Remedy::inspect(kind.page())]
+    steps::remove_hold(hold, only_if).into_iter().flat_map(|step| [step, Remedy::inspect(kind.page())]).collect()
 }
 
 fn stalled(poll: &Poll) -> impl Iterator<Item = Problem> {

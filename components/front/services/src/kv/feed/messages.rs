@@ -73,7 +73,7 @@ pub(super) fn response_of(batch: Batch) -> WatchResponse {
 pub(super) fn status_of(error: WatchError) -> Status {
     let code = match &error {
         WatchError::HistoryGone { .. } => Code::OutOfRange,
-        WatchError::OtherCluster { .. } => Code::FailedPrecondition,
+        WatchError::OtherCluster { .. } | WatchError::HoldRemoved { .. } => Code::FailedPrecondition,
         WatchError::Invalid { .. } => Code::InvalidArgument,
         WatchError::LateVersion { .. } => Code::DataLoss,
         WatchError::Failed(txn::Error::Aborted { .. } | txn::Error::Request(RequestError::Invalid { .. })) => {

@@ -26,7 +26,7 @@ use rights::Need;
 use tonic::codegen::BoxStream;
 use tonic::{Request, Response, Status};
 use txn::watch::{Cursor, Hold, Spare};
-use types::ClusterKind;
+use types::{ClusterKind, Timestamp};
 
 use self::messages::{WatchParameters, status_of};
 use self::stream::{Opener, WatchStream};
@@ -66,17 +66,18 @@ impl Feed for FeedService {
 
     async fn hold(&self, request: Request<HoldRequest>) -> Result<Response<HoldResponse>, Status> {
         let client = self.transactions(false).await?.client();
-        let HoldRequest { name, cursor, ttl_seconds } = request.into_inner();
+        let HoldRequest { name, cursor, ttl_seconds, lasts_until } = request.into_inner();
         if cursor.is_empty() {
             client.remove_hold(&name).await.map_err(status_of)?;
-            return Ok(Response::new(HoldResponse {}));
+            return Ok(Response::new(HoldResponse::default()));
         }
         let cursor = Cursor::from_bytes(&cursor).map_err(status_of)?;
         messages::check_cluster(&cursor, self.evaluator.store().ident().cluster)?;
         let hold = Hold::new(name);
         let hold = if ttl_seconds == 0 { hold } else { hold.lasting(Duration::from_secs(ttl_seconds)) };
-        client.set_hold(&hold, cursor.timestamp()).await.map_err(status_of)?;
-        Ok(Response::new(HoldResponse {}))
+        let lasts_until =
+            client.renew_hold(&hold, cursor.timestamp(), Timestamp(lasts_until)).await.map_err(status_of)?;
+        Ok(Response::new(HoldResponse { lasts_until: lasts_until.get() }))
     }
 }
 

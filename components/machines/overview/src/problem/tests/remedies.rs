@@ -350,3 +350,21 @@ fn the_name_of_a_hold_stays_one_argument() {
     assert!(text("--yes").contains("`raftyard ctl hold remove -- --yes`"));
     assert!(!text("a`b").contains("hold remove") && !text("a\nb").contains('\n'));
 }
+
+#[test]
+fn a_full_disk_names_the_holds_that_keep_garbage_before_the_deletes() {
+    let hold = |name: &str, age_seconds, left_seconds| HoldRow {
+        name: name.to_owned(),
+        timestamp: 1,
+        age_seconds,
+        left_seconds,
+    };
+    let holds = vec![hold("expired", 9000, 0), hold("standby/7", 700, 100), hold("young", 500, 100)];
+    let mut poll = Poll { holds, ..collecting(|_, _| {}) };
+    poll.probes.answers.get_mut(&StoreId(1)).unwrap().disk_full = true;
+    assert!(acts(&poll, Kind::DiskFull).ends_with(" run delete-keys"), "{}", acts(&poll, Kind::DiskFull));
+    let remedies = remedies(&poll, Kind::DiskFull);
+    let removals = Vec::from_iter(remedies.as_array().unwrap().iter().filter(|remedy| remedy["do"] == "run"));
+    let args = ["hold", "remove", "standby/7"];
+    assert_eq!(removals, [&json!({ "do": "run", "args": args, "if": "not-wanted", "irreversible": true })]);
+}

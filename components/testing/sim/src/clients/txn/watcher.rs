@@ -218,7 +218,9 @@ impl Watcher {
         }
         let order = user.pick(&[Order::Commit, Order::Commit, Order::Commit, Order::Key, Order::Cheapest]);
         let options = WatchOptions::default().previous(user.one_in(2)).order(order).slow(user.one_in(4)).limits(limits);
-        let hold = Hold::new(format!("watcher-{}", user.within(0, 1))).lasting(Duration::from_secs(user.within(1, 8)));
+        // Watchers share holds only with the same time. A hold that another watcher has shortened would seem removed.
+        let (number, seconds) = (user.within(0, 1), user.within(1, 8));
+        let hold = Hold::new(format!("watcher-{number}-{seconds}")).lasting(Duration::from_secs(seconds));
         if user.one_in(8) { options.hold(hold) } else { options }
     }
 

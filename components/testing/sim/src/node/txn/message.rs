@@ -47,6 +47,7 @@ pub(crate) enum Question {
     AdvanceHistory(Timestamp),
     ChangeRole(RoleChange),
     Barrier { name: Bytes, at: Timestamp, ttl: Duration },
+    RenewBarrier { name: Bytes, at: Timestamp, ttl: Duration },
 }
 
 /// A good answer.
@@ -57,6 +58,8 @@ pub(crate) enum TxnReply {
     Timestamp(Timestamp),
     SafePoints(SafePoints),
     Role(ClusterRole),
+    /// Whether the barrier of a renewal exists, if the oracle can tell.
+    Renewed(Option<bool>),
     Done,
 }
 

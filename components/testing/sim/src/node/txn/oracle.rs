@@ -2,6 +2,7 @@
 //! static cluster.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
 use coordinator::Coordinator;
@@ -55,8 +56,15 @@ pub(crate) fn ask_coordinator(coordinator: &Coordinator, question: Question, bac
         Question::ChangeRole(change) => {
             coordinator.request(Change::ChangeRole { change, reply: reply(back, TxnReply::Role) });
         }
+        Question::Barrier { name, ttl: Duration::ZERO, .. } => {
+            coordinator.request(Change::DeleteBarrier { name, reply: reply(back, |_| TxnReply::Done) });
+        }
         Question::Barrier { name, at, ttl } => {
             coordinator.request(Change::SetBarrier { name, at, ttl, reply: reply(back, |_| TxnReply::Done) });
+        }
+        Question::RenewBarrier { name, at, ttl } => {
+            let reply = reply(back, |exists| TxnReply::Renewed(Some(exists)));
+            coordinator.request(Change::RenewBarrier { name, at, ttl, reply });
         }
     }
 }
@@ -101,6 +109,7 @@ impl OwnOracle {
                 TxnReply::Done
             }
             Question::AdvanceHistory(_) => TxnReply::Done,
+            Question::RenewBarrier { .. } => TxnReply::Renewed(None),
             Question::ChangeRole(_) => TxnReply::Role(self.points.role),
             Question::Barrier { name, at, ttl } => {
                 self.barriers.insert(name.clone(), (*at, now + *ttl));

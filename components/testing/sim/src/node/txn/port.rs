@@ -302,6 +302,11 @@ impl Oracle for Port {
     fn barrier(&self, name: Bytes, at: Timestamp, ttl: Duration) -> Reply<()> {
         self.ask_oracle(Question::Barrier { name, at, ttl }, done)
     }
+
+    fn renew_barrier(&self, name: Bytes, at: Timestamp, ttl: Duration) -> Reply<Option<bool>> {
+        let open = |told| if let TxnReply::Renewed(exists) = told { Some(exists) } else { None };
+        self.ask_oracle(Question::RenewBarrier { name, at, ttl }, open)
+    }
 }
 
 fn done(told: TxnReply) -> Option<()> {
