@@ -223,7 +223,9 @@ impl CtlError {
             Self::Unchanged(_) => "RY-CTL-081",
             Self::Snapshot { .. } => "RY-CTL-090",
             Self::NotRestored(_) => "RY-CTL-091",
-            Self::Standby(standby::Error::Refused(_) | standby::Error::Broken(_)) => "RY-CTL-100",
+            Self::Standby(standby::Error::Refused(_) | standby::Error::Broken(_) | standby::Error::Full(_)) => {
+                "RY-CTL-100"
+            }
             Self::Standby(standby::Error::Failed(_)) => "RY-CTL-101",
             Self::StandbyDiffers => "RY-CTL-102",
         })
@@ -280,7 +282,9 @@ impl CtlError {
             | Self::EvictionEnded(_) => STATUS_REFUSED,
             Self::Missing(_) => STATUS_MISSING,
             Self::Problems | Self::StandbyDiffers => STATUS_PROBLEMS,
-            Self::Standby(standby::Error::Refused(_) | standby::Error::Broken(_)) => STATUS_REFUSED,
+            Self::Standby(standby::Error::Refused(_) | standby::Error::Broken(_) | standby::Error::Full(_)) => {
+                STATUS_REFUSED
+            }
             Self::Standby(standby::Error::Failed(_)) => STATUS_UNREACHABLE,
             Self::Io(_) => STATUS_FAILED,
             Self::Client(error) => match error {

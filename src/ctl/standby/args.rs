@@ -17,8 +17,8 @@ Each command may be interrupted and repeated. They need root at both clusters.";
 pub struct StandbyArgs {
     #[command(subcommand)]
     pub command: Option<StandbyCommand>,
-    /// So long the primary keeps its old versions while the replicator is silent, from 1m to 30d. After that, the
-    /// standby needs a new full sync.
+    /// So long the primary keeps its old versions while the standby makes no progress, from 1m to 30d. After that,
+    /// the standby may need a new full sync.
     #[arg(long, global = true, value_name = "DURATION", default_value = "1d", value_parser = hold)]
     pub hold: Duration,
     /// A directory of `raftyard cert`, in the place of the next three flags.

@@ -14,9 +14,9 @@ use parking_lot::Mutex;
 use txn::LongRead;
 use types::{KeyRange, Timestamp, planted, successor};
 
-use crate::compare::{Side, compare};
+use crate::compare::{Difference, Side, compare};
 use crate::form::is_local;
-use crate::owner::{Owner, Write};
+use crate::owner::Owner;
 use crate::promotion::ROLLS_BACK;
 use crate::record::{Clocks, Lineage, Record};
 use crate::run::{REPORT_PERIOD, Run};
@@ -81,7 +81,8 @@ impl Standby<'_> {
     }
 
     /// Makes this cluster a standby of the primary at `address`, and orders a full sync, which the replicator then
-    /// runs. If the cluster already follows that primary and `replace` is false, only the stored address changes.
+    /// runs. If the cluster already follows that primary and `replace` is false, only the stored address changes, and
+    /// a hold that was removed at the primary is set again.
     ///
     /// # Errors
     /// After `Refused` the cluster is unchanged, unless the text of the error says otherwise.
@@ -98,7 +99,10 @@ impl Standby<'_> {
         let owner = Owner::claim(&self.own, role).await?;
         let address = address.to_owned();
         let record = match owner.record().await? {
-            Some(old) if is_kept(&old) => Record { address, ..old },
+            Some(old) if is_kept(&old) => {
+                self.restore_hold(&primary, &old).await?;
+                Record { address, ..old }
+            }
             // Check again: a client may have written between the first check and the new epoch.
             _ if !replace && self.has_keys().await? => {
                 let advice = "a client has just written to this cluster, which now takes no writes: give --replace to \
@@ -115,8 +119,19 @@ impl Standby<'_> {
                 record
             }
         };
-        owner.commit(&[], &record).await?;
+        owner.save(&record).await?;
         owner.release().await
+    }
+
+    /// Sets the hold at the primary again, if somebody has removed it. Only a person's command may do so.
+    pub(crate) async fn restore_hold(&self, primary: &Site, record: &Record) -> Result<()> {
+        let hold = self.hold_of(&self.own);
+        if let Some(checkpoint) = record.checkpoint.filter(|_| !record.needs_full_sync)
+            && primary.client.has_hold(&hold.name).await? == Some(false)
+        {
+            primary.client.set_hold(&hold, Timestamp(checkpoint)).await?;
+        }
+        Ok(())
     }
 
     /// Checks that this cluster can follow `primary`. Returns the present timestamps of both clusters.
@@ -181,7 +196,9 @@ impl Standby<'_> {
         loop {
             match Box::pin(self.replicate_once(&mut epoch, &mut last_address)).await {
                 Ok(reason) => self.tell(&format!("the replicator waits: {reason}")),
-                Err(Error::Failed(cause)) => self.tell(&format!("the replicator begins again: {cause}")),
+                Err(Error::Failed(cause) | Error::Full(cause)) => {
+                    self.tell(&format!("the replicator begins again: {cause}"))
+                }
                 Err(refusal) => return refusal,
             }
             self.own.client.host().sleep(REPORT_PERIOD).await;
@@ -219,7 +236,7 @@ impl Standby<'_> {
         let work = async {
             let sets = run.open().await?;
             self.tell(&format!("the replicator follows cluster {} at {}", primary.id.0, primary.address));
-            run.follow(sets, &|| false).await
+            run.follow(sets, None).await
         };
         run.beside(Box::pin(work)).await.map(|()| "it has followed enough")
     }
@@ -240,12 +257,12 @@ impl Standby<'_> {
             return Err(Error::broken("the primary no longer has the checkpoint"));
         };
         let verified = Mutex::new(Verified { checkpoint, ..Verified::default() });
-        let count = |writes: Vec<Write>| -> BoxFuture<'_, Result<()>> {
+        let count = |differences: Vec<Difference>| -> BoxFuture<'_, Result<()>> {
             [own, &theirs].into_iter().for_each(LongRead::note_progress);
             let mut verified = verified.lock();
-            verified.differences += writes.len() as u64;
+            verified.differences += differences.len() as u64;
             let room = NAMED_KEYS - verified.differing.len();
-            verified.differing.extend(writes.into_iter().take(room).map(|(key, _)| key));
+            verified.differing.extend(differences.into_iter().take(room).map(|difference| difference.write.0));
             Box::pin(ready(Ok(())))
         };
         let wanted = Side { client: &primary.client, at: checkpoint, is_stored: false };

@@ -9,16 +9,17 @@
 
 use std::cmp::Ordering;
 use std::collections::VecDeque;
+use std::sync::OnceLock;
 
 use futures::TryStreamExt;
 use futures::future::try_join;
 use layer::{BoxFuture, in_parallel};
 use txn::{Client, LongRead, Snapshot, VersionScan};
-use types::{KeyRange, Timestamp};
+use types::{Growth, KeyRange, Timestamp};
 
 use crate::form::{Form, Pair, is_local};
 use crate::owner::{Owner, Write};
-use crate::site::{Result, retry};
+use crate::site::{Error, Result, retry};
 
 /// The most regions that are compared at a time.
 const WORKERS: usize = 4;
@@ -33,8 +34,16 @@ pub(crate) struct Side<'a> {
     pub(crate) is_stored: bool,
 }
 
-/// A callback for each compared page. It gets the writes that would make the `found` side equal to the `wanted` side.
-type OnPage<'a> = &'a (dyn Fn(Vec<Write>) -> BoxFuture<'a, Result<()>> + Sync);
+/// A key in which the two sides differ.
+pub(crate) struct Difference {
+    /// The write that would make the `found` side equal to the `wanted` side.
+    pub(crate) write: Write,
+    /// Whether the `found` side has a value.
+    is_found: bool,
+}
+
+/// A callback for each compared page.
+type OnPage<'a> = &'a (dyn Fn(Vec<Difference>) -> BoxFuture<'a, Result<()>> + Sync);
 
 /// Compares all keys, and passes the differences to `on_page`. Returns the number of pairs on the `wanted` side.
 pub(crate) async fn compare(wanted: Side<'_>, found: Side<'_>, on_page: OnPage<'_>) -> Result<u64> {
@@ -55,15 +64,39 @@ pub(crate) async fn compare(wanted: Side<'_>, found: Side<'_>, on_page: OnPage<'
 
 /// Makes a standby equal to the snapshot of `client` at `at`, and returns the number of pairs in that snapshot. The
 /// writes take many transactions, so the standby's stored replication record must already mark it as inconsistent
-/// (*torn*).
-pub(crate) async fn full_sync(client: &Client, at: Timestamp, owner: &Owner<'_>) -> Result<u64> {
+/// (*torn*). `growth` is the class of the puts, and `on_progress` is called after each page that is done.
+///
+/// Once full disks have refused a page, the comparison goes on without puts. It deletes each key that differs, because
+/// that may free the space for the next try. It then ends with the refusal.
+pub(crate) async fn full_sync(
+    client: &Client,
+    at: Timestamp,
+    owner: &Owner<'_>,
+    growth: Growth,
+    on_progress: &(dyn Fn() + Sync),
+) -> Result<u64> {
     let read = &LongRead::begin(&owner.site.client).await?;
     let found = Side { client: &owner.site.client, at: read.timestamp(), is_stored: true };
-    let load = move |writes: Vec<Write>| -> BoxFuture<'_, Result<()>> {
-        read.note_progress();
-        Box::pin(async move { owner.load(&writes).await })
+    let refusal = &OnceLock::new();
+    let load = move |page: Vec<Difference>| -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            if refusal.get().is_none() {
+                match owner.load(&Vec::from_iter(page.iter().map(|it| it.write.clone())), growth).await {
+                    Err(error @ Error::Full(_)) => drop(refusal.set(error)),
+                    outcome => outcome?,
+                }
+            }
+            if refusal.get().is_some() {
+                let stale = page.into_iter().filter(|difference| difference.is_found);
+                owner.load(&Vec::from_iter(stale.map(|it| (it.write.0, None))), Growth::Frees).await?;
+            }
+            read.note_progress();
+            on_progress();
+            Ok(())
+        })
     };
-    compare(Side { client, at, is_stored: false }, found, &load).await
+    let pairs = compare(Side { client, at, is_stored: false }, found, &load).await?;
+    refusal.get().cloned().map_or(Ok(pairs), Err)
 }
 
 /// Reads one side of a comparison within one range, page by page.
@@ -108,10 +141,9 @@ impl<'a> Pages<'a> {
     }
 }
 
-/// Consumes pairs of both sides in key order, until one side needs its next page. Returns the writes for the keys that
-/// differ.
-fn differences(wanted: &mut Pages<'_>, found: &mut Pages<'_>) -> Vec<Write> {
-    let mut writes = Vec::new();
+/// Consumes pairs of both sides in key order, until one side needs its next page. Returns the keys that differ.
+fn differences(wanted: &mut Pages<'_>, found: &mut Pages<'_>) -> Vec<Difference> {
+    let mut differences = Vec::new();
     while !wanted.needs_page() && !found.needs_page() {
         let order = match (wanted.pairs.front(), found.pairs.front()) {
             (Some(wanted), Some(found)) => wanted.0.cmp(&found.0),
@@ -122,9 +154,9 @@ fn differences(wanted: &mut Pages<'_>, found: &mut Pages<'_>) -> Vec<Write> {
         let old = if order.is_ge() { found.pairs.pop_front() } else { None };
         match if order.is_le() { wanted.pairs.pop_front() } else { None } {
             new if new == old => {}
-            Some((key, value)) => writes.push((key, Some(value))),
-            None => writes.extend(old.map(|(key, _)| (key, None))),
+            Some((key, value)) => differences.push(Difference { write: (key, Some(value)), is_found: old.is_some() }),
+            None => differences.extend(old.map(|(key, _)| Difference { write: (key, None), is_found: true })),
         }
     }
-    writes
+    differences
 }

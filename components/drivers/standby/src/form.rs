@@ -53,8 +53,16 @@ pub(crate) struct Form {
 
 impl Form {
     pub(crate) fn new(client: &Client) -> Self {
-        let own = client.lease_prefix().cloned().unwrap_or(etcd::LEASES);
+        Self::with_lease_prefix(client.lease_prefix().cloned().unwrap_or(etcd::LEASES))
+    }
+
+    pub(crate) fn with_lease_prefix(own: Bytes) -> Self {
         Self { of_port: LeaseRecords::new(etcd::LEASES), own: LeaseRecords::new(own) }
+    }
+
+    /// Returns whether the key is the record `r/id`, which has a lease's time to live, and which a keep-alive rewrites.
+    pub(crate) fn is_ttl_record(&self, key: &[u8]) -> bool {
+        self.of_port.space_of_countdown(key).or_else(|| self.own.space_of_countdown(key)).is_some()
     }
 
     /// Returns the prefix of the space if the key is an ownership record `o/key`, and otherwise `None`.

@@ -9,7 +9,7 @@
 //! the standby in one transaction. If it wrote each change as it arrived, a failover could keep `a` without `b`.
 //!
 //! [`Standby`] has the commands of `raftyard ctl standby`, as futures over two clusters, each of which is a [`Site`].
-//! `docs/internals/design/standby.md` has the rules M8 to M17.
+//! `docs/internals/design/standby.md` has the rules M8 to M18.
 //!
 //! Invariants:
 //! - A standby has a fencing token, its *epoch*. Only the replicator or command that has set the present epoch can
@@ -21,14 +21,20 @@
 //!   after a crash of the process, the command can simply be run again (M11).
 //! - Only the command `create` orders a *full sync*, which compares all keys and overwrites the differences. A
 //!   replicator that did so by itself could wipe the best copy that is left (M12).
+//! - The replicator keeps the primary's old versions only by its hold, and renews that only after progress (M13).
+//! - Full disks take the record, so they stop no change of roles. They take the primary's changes only if these free as
+//!   much as they put (M18).
 //!
 //! This crate must never know a socket, read a clock or start a thread, so the simulator runs it as it is.
 //!
-//! Reading order: `site`, `record`, `owner`; `form`, `compare`, `sets`, `run`; `commands`, `promotion`.
+//! Reading order: `site`, `record`, `owner`; `form`, `compare`, `sets`, `run`; `backlog`, `full_disks`;
+//! `commands`, `promotion`.
 
+mod backlog;
 mod commands;
 mod compare;
 mod form;
+mod full_disks;
 mod owner;
 mod promotion;
 mod record;

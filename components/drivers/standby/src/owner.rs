@@ -18,13 +18,13 @@ use layer::in_parallel;
 use parking_lot::Mutex;
 use txn::watch::Hold;
 use txn::{BatchSize, Isolation, Transaction, TxnOptions};
-use types::{ClusterRole, RoleChange, Timestamp, planted};
+use types::{ClusterRole, Growth, RoleChange, Timestamp, planted};
 
 use crate::record::{KEY, Record, Torn};
 use crate::site::{Error, Result, Site, retry};
 
-/// The lifetime of the hold (a service GC safe point) on a torn standby's last consistent state. A long time costs no
-/// disk space: the hold lasts that long only if no replicator runs, and then nothing is written.
+/// The lifetime of the hold (a service GC safe point) on a torn standby's last consistent state. The hold lasts that
+/// long only if no replicator runs or the disks are full, and then little is written. Health names it on a full disk.
 const FALLBACK_TIME: Duration = Duration::from_secs(30 * 24 * 3600);
 /// The most transactions that run at a time in a full sync, which copies all keys that differ.
 const BATCHES: usize = 8;
@@ -52,6 +52,13 @@ async fn swap(site: &Site, change: RoleChange) -> Result<ClusterRole> {
         return Ok(role);
     }
     Err(Error::Failed(format!("another replicator or command has taken cluster {} over", site.id.0)))
+}
+
+/// Makes a cluster a primary again that was fenced with `epoch`. Fails if it has another epoch.
+pub(crate) async fn undo_fence(site: &Site, epoch: Timestamp) -> Result<()> {
+    let role = ClusterRole { epoch: site.client.timestamp().await?, ..ClusterRole::default() };
+    swap(site, RoleChange { expected: epoch, role, above: None }).await?;
+    Ok(site.client.spread_epoch(role.epoch).await?)
 }
 
 impl<'a> Owner<'a> {
@@ -124,36 +131,49 @@ impl<'a> Owner<'a> {
         self.report().await
     }
 
+    /// Undoes `tear` after a write that was refused. `record` is the committed one, which is not torn.
+    pub(crate) async fn mend(&self, record: &Record) -> Result<()> {
+        self.note(record, self.site.client.timestamp().await?);
+        self.report().await?;
+        self.drop_fallback().await
+    }
+
     /// Removes the hold on the last consistent state. The committed record must not be torn.
     pub(crate) async fn drop_fallback(&self) -> Result<()> {
         assert!(self.role().is_consistent(), "M13: a torn standby keeps the hold on its last consistent state");
         Ok(self.site.client.remove_hold(ClusterRole::FALLBACK_HOLD).await?)
     }
 
-    /// Writes changes and the record in one transaction.
-    pub(crate) async fn commit(&self, writes: &[Write], record: &Record) -> Result<()> {
+    /// Writes the record alone. Full disks take it, because it only replaces the last one.
+    pub(crate) async fn save(&self, record: &Record) -> Result<()> {
+        self.commit(&[], record, Growth::Frees).await
+    }
+
+    /// Writes changes and the record in one transaction. Full disks refuse it if `growth` is `Grows`.
+    pub(crate) async fn commit(&self, writes: &[Write], record: &Record, growth: Growth) -> Result<()> {
         if planted!("checkpoint-apart-from-data") {
             for write in writes.chunks(1) {
-                self.write(write, None).await?;
+                self.write(write, None, growth).await?;
             }
         }
-        let at = self.write(writes, Some(record)).await?;
+        let at = self.write(writes, Some(record), growth).await?;
         self.note(record, at);
         Ok(())
     }
 
     /// Writes changes in several small transactions, without the record. The committed record must be torn.
-    pub(crate) async fn load(&self, writes: &[Write]) -> Result<()> {
+    pub(crate) async fn load(&self, writes: &[Write], growth: Growth) -> Result<()> {
         assert!(!self.role().is_consistent(), "M13: only a torn standby takes writes without a checkpoint");
         let size = |(key, value): &Write| BatchSize::of_pair(key.len() + value.as_ref().map_or(0, Bytes::len));
         let batches = Vec::from_iter(BatchSize::ONE_REQUEST.cut(writes.iter().cloned(), size));
-        let commits = Vec::from_iter(batches.iter().map(|batch| self.write(batch, None)));
+        let commits = Vec::from_iter(batches.iter().map(|batch| self.write(batch, None, growth)));
         in_parallel(BATCHES, commits.into_iter()).try_collect::<Vec<_>>().await.map(drop)
     }
 
     /// Commits one transaction under this owner's epoch, and returns its commit timestamp.
-    async fn write(&self, writes: &[Write], record: Option<&Record>) -> Result<Timestamp> {
-        let client = &self.site.client.under_epoch(self.role().epoch);
+    async fn write(&self, writes: &[Write], record: Option<&Record>, growth: Growth) -> Result<Timestamp> {
+        let client = self.site.client.under_epoch(self.role().epoch);
+        let client = &if growth == Growth::Grows { client } else { client.adding_no_data() };
         retry(|| async move {
             let txn = client.begin(options()).await?;
             for (key, value) in writes.iter().cloned() {
@@ -189,7 +209,7 @@ impl<'a> Owner<'a> {
     /// the history, so that each watch cursor and etcd revision of the old primary is refused here (M16).
     pub(crate) async fn begin_history(&self, above: Timestamp) -> Result<()> {
         self.renew(|role| role, Some(above)).await?;
-        let client = self.site.client.under_epoch(self.role().epoch);
+        let client = self.site.client.under_epoch(self.role().epoch).adding_no_data();
         let adopt = |txn: Transaction| async move { etcd::adopt_standby(&txn, self.site.id).await };
         retry(|| client.transact_with(options(), adopt)).await
     }

@@ -16,13 +16,13 @@ use std::time::Duration;
 use futures::future::try_join;
 use txn::Transaction;
 use txn::watch::WatchHandle;
-use types::{ClusterRole, Timestamp};
+use types::{ClusterRole, Growth, Timestamp};
 
 use crate::compare::full_sync;
-use crate::owner::Owner;
+use crate::owner::{Owner, undo_fence};
 use crate::record::{Clocks, KEY, Lineage, Record};
 use crate::run::Run;
-use crate::site::{Error, Result, Site, Standby, retry};
+use crate::site::{Error, Result, Site, Standby, is_taken, retry};
 
 /// A switchover fences the primary only after a round of catching up has taken at most this time. That keeps the pause
 /// of writes short.
@@ -37,6 +37,10 @@ const MARGIN: Duration = Duration::from_secs(10);
 
 pub(crate) const ROLLS_BACK: &str =
     "a failover has begun to roll this standby back: repeat `raftyard ctl standby failover`";
+const NO_ROOM_FOR_ROLLBACK: &str = "the disks are too full for the rollback to the checkpoint: free space on them, or \
+    add a store, and repeat the command";
+const NOT_REVERSED: &str = "this cluster is now the primary, and no write is lost; but the disks of the old primary are \
+    too full to make it a standby: free space there, and run `raftyard ctl standby create ADDRESS --replace` there";
 
 impl Standby<'_> {
     /// Stops all writes of clients, by making this cluster a standby that follows no primary. A cluster that is a
@@ -69,14 +73,22 @@ impl Standby<'_> {
         let primary = self.primary_of(&record).await?;
         self.check_not_taken(Record::newest(&primary, primary.role().await?).await?)?;
         self.outside.copy_policy(&primary).await?;
+        self.restore_hold(&primary, &record).await?;
 
         self.tell("step 1 of 4: catching up");
         let run = Run::begin(self, Owner::claim(&self.own, role).await?, &primary, &record).await?;
-        let old = run.beside(Box::pin(self.drain(&run, &primary))).await?;
-        self.outside.copy_policy(&primary).await?;
-
-        self.tell("step 3 of 4: making the old primary a standby of this cluster");
-        run.owner.begin_history(primary.client.timestamp().await?).await?;
+        let fenced_with = OnceLock::new();
+        let take_over = async {
+            let old = run.beside(Box::pin(self.drain(&run, &primary, &fenced_with))).await?;
+            self.outside.copy_policy(&primary).await?;
+            self.tell("step 3 of 4: making the old primary a standby of this cluster");
+            run.owner.begin_history(primary.client.timestamp().await?).await?;
+            Ok(old)
+        };
+        let old = match take_over.await {
+            Err(Error::Full(cause)) => return Err(give_up(&primary, fenced_with.get().copied(), &cause).await?),
+            outcome => outcome?,
+        };
         let (checkpoint, theirs) = try_join(self.own.client.timestamp(), primary.client.timestamp()).await?;
         // Set the hold for the new standby only now, because `begin_history` ends all holds of this cluster.
         self.own.client.set_hold(&self.hold_of(&primary), checkpoint).await?;
@@ -92,7 +104,8 @@ impl Standby<'_> {
         // This write uses the epoch that has fenced the old primary. So it fails if that cluster has changed its role
         // since. It must fail then, because that cluster may have taken a client's write, and would no longer equal the
         // checkpoint.
-        old.commit(&[], &reversed).await?;
+        // If its disks refuse even this write, go on without it. Otherwise neither cluster would serve.
+        let is_reversed = is_taken(old.save(&reversed).await)?;
         old.release().await?;
 
         self.tell("step 4 of 4: making this cluster the primary");
@@ -101,6 +114,10 @@ impl Standby<'_> {
         // Remove our hold at the old primary last, because a repeated switchover needs the changes that it protects. A
         // failure does no harm: the replicator of that cluster removes the hold too.
         drop(primary.client.remove_hold(&self.own.hold_name()).await);
+        if !is_reversed {
+            drop(self.own.client.remove_hold(&primary.hold_name()).await);
+            return Err(Error::Full(NOT_REVERSED.to_owned()));
+        }
         Ok(true)
     }
 
@@ -116,20 +133,32 @@ impl Standby<'_> {
     }
 
     /// Catches up, fences the primary, and applies its last changes. Returns the owner of the primary's new epoch.
-    async fn drain<'a>(&self, run: &Run<'_>, primary: &'a Site) -> Result<Owner<'a>> {
+    /// `fenced_with` gets that epoch, unless the primary was fenced already.
+    async fn drain<'a>(
+        &self,
+        run: &Run<'_>,
+        primary: &'a Site,
+        fenced_with: &OnceLock<Timestamp>,
+    ) -> Result<Owner<'a>> {
         let sets = run.open().await?;
         let watch = sets.watch.handle();
         let last = OnceLock::new();
         let fence = async {
             self.approach(run, primary, &watch).await?;
             self.tell("step 2 of 4: the primary stops its writes; after an interruption, repeat this command");
-            let old = Owner::claim(primary, primary.role().await?).await?;
+            let role = primary.role().await?;
+            let old = if role.is_standby() {
+                Owner::claim(primary, role).await?
+            } else {
+                let epoch = primary.client.timestamp().await?;
+                Owner::claim_with(primary, role, *fenced_with.get_or_init(|| epoch)).await?
+            };
             self.check_not_taken(old.record().await?)?;
             watch.want(*last.get_or_init(|| old.fenced_at));
             Ok(old)
         };
         let is_drained = || last.get().is_some_and(|last| run.has_reached(*last));
-        Ok(try_join(fence, run.follow(sets, &is_drained)).await?.0)
+        Ok(try_join(fence, run.follow(sets, Some(&is_drained))).await?.0)
     }
 
     /// Waits until the standby is close behind the primary. Each round takes a timestamp of the primary, and waits
@@ -171,12 +200,17 @@ impl Standby<'_> {
             // Stop all replicators for good before the rollback writes. If it is interrupted, a replicator could not
             // tell which keys were rolled back.
             let stopped = Some(ROLLS_BACK.to_owned());
-            owner.commit(&[], &Record { stopped, ..Record::needed(record.clone())? }).await?;
-            Box::pin(full_sync(&self.own.client, whole_at, &owner)).await?;
+            owner.save(&Record { stopped, ..Record::needed(record.clone())? }).await?;
+            // Full disks take these puts, because they only bring back what the standby has had before.
+            if !is_taken(
+                Box::pin(full_sync(&self.own.client, whole_at, &owner, Growth::Frees, &|| ())).await.map(drop),
+            )? {
+                return Err(Error::Full(NO_ROOM_FOR_ROLLBACK.to_owned()));
+            }
             // Record that the data are consistent again. `begin_history` ends the hold on the snapshot at `whole_at`,
             // so a repeated failover must not need that snapshot.
             let (stopped, torn) = (Some(ROLLS_BACK.to_owned()), None);
-            owner.commit(&[], &Record { stopped, torn, ..Record::needed(record.clone())? }).await?;
+            owner.save(&Record { stopped, torn, ..Record::needed(record.clone())? }).await?;
         }
         // Copied data have other timestamps than at the primary, so they need a new history. A cluster that was only
         // fenced has its own data, so it keeps its history, and its watches and standbys can go on.
@@ -231,6 +265,22 @@ impl Standby<'_> {
         };
         retry(|| client.transact(forget)).await
     }
+}
+
+/// Ends a switchover that the standby's full disks have stopped, and returns its error. A repeat would stop too, so the
+/// primary must serve again if this command has fenced it, with the epoch `fenced_with`.
+async fn give_up(primary: &Site, fenced_with: Option<Timestamp>, cause: &str) -> Result<Error> {
+    if let Some(epoch) = fenced_with
+        && primary.role().await?.epoch == epoch
+    {
+        undo_fence(primary, epoch).await?;
+    }
+    let state = if primary.role().await?.is_standby() {
+        "the primary is fenced, and `raftyard ctl standby failover` there undoes that"
+    } else {
+        "the roles stay as they are"
+    };
+    Ok(Error::Full(format!("{cause}; {state}")))
 }
 
 /// Returns whether the role, which the coordinator stores, shows that this standby has followed a primary. The

@@ -5,23 +5,26 @@
 //! *part*, and leaves the standby *torn*: it may then have only a part of one of the primary's transactions. A *full
 //! sync* compares all keys, and writes the differences.
 //!
-//! A *hold* (a named service GC safe point) at the primary keeps the changes after the checkpoint.
+//! A *hold* (a named service GC safe point) at the primary keeps the changes after the checkpoint. `full_disks.rs`
+//! takes over while the standby's disks refuse the sets.
 
 use std::convert::Infallible;
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt;
 use futures::channel::oneshot;
 use futures::future::{Either, join, ready, select, try_join};
 use parking_lot::Mutex;
-use types::{Timestamp, planted};
+use txn::watch::{Order, WatchError};
+use types::{Growth, Timestamp, planted};
 
 use crate::compare::full_sync;
-use crate::owner::Owner;
+use crate::owner::{Owner, Write};
 use crate::record::{Clocks, Record};
 use crate::sets::{Set, Sets};
-use crate::site::{Error, Result, Site, Standby};
+use crate::site::{Error, Result, Site, Standby, is_taken};
 
 /// How often the replicator reports its checkpoint to the standby's coordinator, and renews its hold at the primary.
 pub(crate) const REPORT_PERIOD: Duration = Duration::from_secs(1);
@@ -29,16 +32,26 @@ pub(crate) const REPORT_PERIOD: Duration = Duration::from_secs(1);
 const POLICY_PERIOD: Duration = Duration::from_secs(5);
 /// The least time between the starts of two writes. Changes that arrive within this time share a transaction.
 const WRITE_PERIOD: Duration = Duration::from_millis(50);
+/// The pause before the primary is read again, when full disks have not taken what was read.
+pub(crate) const READ_AGAIN_PAUSE: Duration = Duration::from_secs(10);
+
+const SYNC_WAITS: &str = "the full sync waits, because the disks of this standby are full: delete keys at the primary, \
+    or follow `raftyard ctl health` here";
+
+/// Returns whether a command has followed the primary far enough.
+pub(crate) type Goal<'a> = &'a (dyn Fn() -> bool + Sync);
 
 pub(crate) struct Run<'a> {
-    standby: &'a Standby<'a>,
+    pub(crate) standby: &'a Standby<'a>,
     pub(crate) owner: Owner<'a>,
-    primary: &'a Site,
+    pub(crate) primary: &'a Site,
     /// The replication record, as it was last committed at the standby.
     record: Mutex<Record>,
     /// The timestamp of the hold: the primary must keep its history from here on. It is zero while a full sync is
     /// ordered and has not chosen its snapshot yet.
     held: Mutex<Timestamp>,
+    /// Whether the standby has taken a write, or a full sync has done a page, since the hold was last renewed.
+    has_progress: AtomicBool,
 }
 
 impl<'a> Run<'a> {
@@ -62,7 +75,14 @@ impl<'a> Run<'a> {
             owner.drop_fallback().await?;
         }
         let held = if record.needs_full_sync { Timestamp::ZERO } else { Timestamp(record.checkpoint.unwrap_or(0)) };
-        Ok(Self { standby, owner, primary, record: Mutex::new(record), held: Mutex::new(held) })
+        Ok(Self {
+            standby,
+            owner,
+            primary,
+            record: Mutex::new(record),
+            held: Mutex::new(held),
+            has_progress: AtomicBool::new(false),
+        })
     }
 
     pub(crate) fn record(&self) -> Record {
@@ -86,7 +106,7 @@ impl<'a> Run<'a> {
         // Persist the failure, so that `status` shows it and a restart does not resume. For example, a corrected
         // setting at the primary does not bring back the range deletes that the watch has missed.
         if let Err(Error::Broken(cause)) = &outcome {
-            self.owner.commit(&[], &Record { stopped: Some(cause.clone()), ..self.stored().await? }).await?;
+            self.owner.save(&Record { stopped: Some(cause.clone()), ..self.stored().await? }).await?;
         }
         outcome
     }
@@ -98,7 +118,7 @@ impl<'a> Run<'a> {
         Record::needed(self.owner.record().await?)
     }
 
-    async fn pause(&self, time: Duration) {
+    pub(crate) async fn pause(&self, time: Duration) {
         self.owner.site.client.host().sleep(time).await;
     }
 
@@ -109,22 +129,49 @@ impl<'a> Run<'a> {
         }
     }
 
+    /// Renews the hold after each progress. Without progress the hold runs down, so that a standby that is stuck does
+    /// not fill the primary's disks for ever. Fails if somebody has removed the hold.
     async fn keep_history(&self) -> Result<Infallible> {
-        let client = &self.primary.client;
         loop {
-            let at = *self.held.lock();
-            // Take a timestamp even when there is no hold to renew. That keeps the client's estimate of the primary's
-            // time fresh, which the lag is computed from.
-            let renewed = match client.timestamp().await {
-                Ok(_) if at == Timestamp::ZERO => Ok(()),
-                Ok(_) => client.set_hold(&self.standby.hold_of(self.owner.site), at).await,
-                Err(error) => Err(error.into()),
-            };
-            if let Err(error) = renewed {
-                self.standby.tell(&format!("the hold at the primary is not renewed: {error}"));
+            match self.look_after_hold().await {
+                Ok(()) => {}
+                Err(removal @ WatchError::HoldRemoved { .. }) => {
+                    // A switchover removes the hold too. It has then taken the epoch, and this report fails.
+                    self.owner.report().await?;
+                    return Err(removal.into());
+                }
+                Err(error) => self.standby.tell(&format!("the hold at the primary is not renewed: {error}")),
             }
             self.pause(REPORT_PERIOD).await;
         }
+    }
+
+    async fn look_after_hold(&self) -> Result<(), WatchError> {
+        let client = &self.primary.client;
+        let hold = self.standby.hold_of(self.owner.site);
+        // Take a timestamp even when there is no hold to renew. That keeps the client's estimate of the primary's time
+        // fresh, which the lag is computed from.
+        client.timestamp().await?;
+        // Read the flag first, so that the timestamp is at least that of the progress.
+        let has_progress = self.has_progress.swap(false, Ordering::Relaxed);
+        let at = *self.held.lock();
+        if at == Timestamp::ZERO {
+            return Ok(());
+        }
+        // `planted!` switches on a deliberate bug for mutation tests, and is false in production.
+        if has_progress || planted!("hold-renewed-without-progress") {
+            let renewed = client.renew_hold(&hold, at, Timestamp::MAX).await;
+            self.has_progress.fetch_or(renewed.is_err(), Ordering::Relaxed);
+            return renewed.map(drop);
+        }
+        match client.has_hold(&hold.name).await? {
+            Some(false) => Err(WatchError::HoldRemoved { name: hold.name }),
+            Some(true) | None => Ok(()),
+        }
+    }
+
+    fn note_progress(&self) {
+        self.has_progress.store(true, Ordering::Relaxed);
     }
 
     /// Copies the policy periodically. A temporary failure is only reported, because the keys matter more.
@@ -140,28 +187,59 @@ impl<'a> Run<'a> {
 
     /// Runs the full sync, if one is ordered. Returns the reader of the changes after the checkpoint.
     pub(crate) async fn open(&self) -> Result<Sets<'a>> {
-        if self.record().needs_full_sync {
-            let at = self.primary.client.timestamp().await?;
-            // Set the hold before the first read. It protects the snapshot, and the changes that commit during the
-            // copy.
-            self.primary.client.set_hold(&self.standby.hold_of(self.owner.site), at).await?;
-            *self.held.lock() = at;
-            self.standby.tell("the full sync begins");
-            let pairs = Box::pin(full_sync(&self.primary.client, at, &self.owner)).await?;
-            self.apply(Set { writes: Vec::new(), at, is_whole: true }, true).await?;
-            self.standby.tell(&format!("the full sync has ended, with {pairs} keys"));
+        while self.record().needs_full_sync {
+            if !is_taken(self.sync_all_keys().await)? {
+                self.standby.tell(SYNC_WAITS);
+                self.pause(READ_AGAIN_PAUSE).await;
+            }
         }
+        // Let a catch-up deliver in key order, which needs only one scan. Commit order needs repeated scans of all
+        // keys, so under load the watch might never catch up (W15).
+        self.read_from_checkpoint(Order::Cheapest).await
+    }
+
+    async fn sync_all_keys(&self) -> Result<()> {
+        let client = &self.primary.client;
+        let at = client.timestamp().await?;
+        // Set the hold before the first read. It protects the snapshot, and the changes that commit during the copy. A
+        // further try only moves the hold, so that it does not undo a removal.
+        let lasts_until = if *self.held.lock() == Timestamp::ZERO { Timestamp::ZERO } else { Timestamp::MAX };
+        client.renew_hold(&self.standby.hold_of(self.owner.site), at, lasts_until).await?;
+        *self.held.lock() = at;
+        self.standby.tell("the full sync begins");
+        let pairs = Box::pin(full_sync(client, at, &self.owner, Growth::Grows, &|| self.note_progress())).await?;
+        let record = Record { checkpoint: Some(at.get()), torn: None, needs_full_sync: false, ..self.record() };
+        self.commit(&[], record, at, Growth::Frees).await?;
+        self.standby.tell(&format!("the full sync has ended, with {pairs} keys"));
+        Ok(())
+    }
+
+    pub(crate) async fn read_from_checkpoint(&self, order: Order) -> Result<Sets<'a>> {
         let after = *self.held.lock();
-        Sets::open(self.standby, self.primary, after).await
+        Sets::open(self.standby, self.primary, after, order).await
+    }
+
+    /// Applies the primary's changes until `goal` is reached, or without a goal for ever.
+    pub(crate) async fn follow(&self, mut sets: Sets<'a>, goal: Option<Goal<'_>>) -> Result<()> {
+        let is_enough = || goal.is_some_and(|is_reached| is_reached());
+        while !is_taken(self.stream(sets, &is_enough).await)? {
+            Box::pin(self.follow_on_full_disks(goal)).await?;
+            if is_enough() {
+                break;
+            }
+            self.standby.tell("the disks of this standby have space again");
+            sets = self.open().await?;
+        }
+        Ok(())
     }
 
     /// Applies sets until `is_enough` returns true. The next set is read while the previous one is written.
-    pub(crate) async fn follow(&self, mut sets: Sets<'_>, is_enough: &(dyn Fn() -> bool + Sync)) -> Result<()> {
+    async fn stream(&self, mut sets: Sets<'_>, is_enough: Goal<'_>) -> Result<()> {
         let mut set = sets.next(ready(())).await?;
         loop {
             let (written, is_written) = oneshot::channel::<()>();
             let write = pin!(async {
-                let (outcome, ()) = join(self.apply(set, false), self.pause(WRITE_PERIOD)).await;
+                let (outcome, ()) = join(self.apply(set, Growth::Grows), self.pause(WRITE_PERIOD)).await;
                 drop(written);
                 outcome
             });
@@ -178,27 +256,42 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Writes a set together with the updated record, in one transaction.
-    async fn apply(&self, Set { writes, at, is_whole }: Set, ends_full_sync: bool) -> Result<()> {
+    /// Writes a set together with the updated record, in one transaction. If full disks refuse it, the standby stays as
+    /// it was.
+    pub(crate) async fn apply(&self, Set { writes, at, is_whole }: Set, growth: Growth) -> Result<()> {
         let mut record = self.record();
-        let was_torn = record.torn.is_some();
         // After a restart, the first resolved ts may lie below changes that an earlier run has written as parts. The
         // standby then stays torn. (`planted!` is a deliberate bug for mutation tests, and is false in production.)
         let is_above_parts = record.torn.is_none_or(|torn| at.get() >= torn.until || planted!("first-mark-is-whole"));
-        if ends_full_sync || is_whole && is_above_parts {
-            assert!(ends_full_sync || record.checkpoint <= Some(at.get()), "M13: only a full sync lowers a checkpoint");
-            (record.checkpoint, record.torn, record.needs_full_sync) = (Some(at.get()), None, false);
+        let tears = !is_whole && record.torn.is_none();
+        if is_whole && is_above_parts {
+            assert!(record.checkpoint <= Some(at.get()), "M13: only a full sync lowers a checkpoint");
+            (record.checkpoint, record.torn) = (Some(at.get()), None);
         } else if !is_whole {
+            if tears {
+                // A report that the standby is torn ends its log backups. So first see whether the disks take a write.
+                self.owner.commit(&[], &record, growth).await?;
+            }
             self.owner.tear(&mut record).await?;
             record.torn.iter_mut().for_each(|torn| torn.until = torn.until.max(at.get()));
         }
+        let committed = self.commit(&writes, record, at, growth).await;
+        if tears && matches!(committed, Err(Error::Full(_))) {
+            self.owner.mend(&self.record()).await?;
+        }
+        committed
+    }
+
+    /// Commits writes and the next record. `at` is a recent timestamp of the primary.
+    async fn commit(&self, writes: &[Write], mut record: Record, at: Timestamp, growth: Growth) -> Result<()> {
         let own = self.owner.site.client.timestamp().await?.get();
         record.clocks = Clocks { primary: at.plus(self.primary.client.age_of(at)).get(), own };
-        self.owner.commit(&writes, &record).await?;
+        self.owner.commit(writes, &record, growth).await?;
         // Move the hold only after the commit. Otherwise, after a crash, the primary's GC could remove changes that the
         // standby lacks (K14).
         *self.held.lock() = Timestamp(record.checkpoint.unwrap_or(0));
-        let is_mended = was_torn && record.torn.is_none();
+        self.note_progress();
+        let is_mended = self.record.lock().torn.is_some() && record.torn.is_none();
         *self.record.lock() = record;
         if is_mended {
             self.owner.report().await?;

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{Either, FusedFuture, select};
 use txn::watch::{Batch, ByteWatch, Change, Order, Start, WatchOptions};
-use txn::{LeaseRecords, Versioned};
+use txn::{Client, LeaseRecords, Versioned};
 use types::range::copied;
 use types::{KeyRange, Timestamp, successor};
 
@@ -25,7 +25,7 @@ use crate::record::{KEY, Record};
 use crate::site::{Error, Result, Site, Standby, retry};
 
 /// The estimated memory of a change, without its key and its value.
-const CHANGE_BYTES: usize = 256;
+pub(crate) const CHANGE_BYTES: usize = 256;
 
 pub(crate) const DESTROYS: &str = "range deletes at the primary leave no trace, so the standby would keep their keys: \
     set txn.range-deletes = \"versions\" at all its stores, and run `raftyard ctl standby create ADDRESS --replace`";
@@ -43,6 +43,8 @@ pub(crate) struct Set {
 pub(crate) struct Sets<'a> {
     standby: &'a Standby<'a>,
     primary: &'a Site,
+    /// A client of the primary whose reads keep no old versions there. Only the replicator's hold does.
+    client: Client,
     form: Form,
     pub(crate) watch: ByteWatch,
     /// The highest resolved ts so far, or the start of the watch.
@@ -64,14 +66,18 @@ struct Folded {
 }
 
 impl<'a> Sets<'a> {
-    pub(crate) async fn open(standby: &'a Standby<'a>, primary: &'a Site, after: Timestamp) -> Result<Self> {
-        // Let a catch-up deliver in key order, which needs only one scan. Commit order needs repeated scans of all
-        // keys, so under load the watch might never catch up (W15).
-        let options = WatchOptions::default().order(Order::Cheapest).limits(standby.options.watch.clone());
-        let watch = primary.client.watch(primary.id, KeyRange::all(), Start::After(after), options).await?;
-        let (form, snapshot) = (Form::new(&primary.client), primary.client.snapshot(after));
+    pub(crate) async fn open(
+        standby: &'a Standby<'a>,
+        primary: &'a Site,
+        after: Timestamp,
+        order: Order,
+    ) -> Result<Self> {
+        let client = primary.client.relying_on_hold();
+        let options = WatchOptions::default().order(order).limits(standby.options.watch.clone());
+        let watch = client.watch(primary.id, KeyRange::all(), Start::After(after), options).await?;
+        let (form, snapshot) = (Form::new(&client), client.snapshot(after));
         let ownerships = retry(|| form.ownerships(&snapshot)).await?;
-        Ok(Self { standby, primary, form, watch, last_mark: after, ownerships })
+        Ok(Self { standby, primary, client, form, watch, last_mark: after, ownerships })
     }
 
     /// Collects the next set. The set ends at a resolved ts, once the previous set is written (`writer_is_free`) or
@@ -154,7 +160,7 @@ impl<'a> Sets<'a> {
             let changed = values.range(keys[0].clone()..keys[1].clone()).map(|(key, _)| key);
             names.extend(changed.filter(|key| key.len() <= records.longest_key()).map(|key| records.ownership(key)));
         }
-        let snapshot = self.primary.client.snapshot(at);
+        let snapshot = self.client.snapshot(at);
         let found = retry(|| snapshot.batch_get(names.clone())).await?;
         let pairs = Vec::from_iter(names.into_iter().zip(found).filter_map(|(name, value)| Some((name, value?))));
         for (name, attachment) in retry(|| self.form.attachments(&snapshot, &pairs)).await? {

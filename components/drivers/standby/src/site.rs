@@ -24,6 +24,9 @@ pub enum Error {
     /// The standby can no longer follow its primary from its checkpoint. The text says what the operator can do.
     #[error("{0}")]
     Broken(String),
+    /// Full disks have refused a write, which has had no effect. The text says what to do.
+    #[error("{0}")]
+    Full(String),
     /// Another try may succeed.
     #[error("{0}")]
     Failed(String),
@@ -38,10 +41,20 @@ impl Error {
              or copy anew by `raftyard ctl standby create ADDRESS --replace`"
         ))
     }
+
+    pub(crate) fn hold_removed(name: &str) -> Self {
+        Self::Refused(format!(
+            "the hold {name:?} was removed at the primary, so this standby follows it no more: if the standby is still \
+             needed, run `raftyard ctl standby create ADDRESS --replace`, and start the replicator again"
+        ))
+    }
 }
 
 impl From<txn::Error> for Error {
     fn from(error: txn::Error) -> Self {
+        if error.is_disk_full() {
+            return Self::Full(error.to_string());
+        }
         let is_final = error.kind() == ErrorKind::Denied
             || matches!(error, txn::Error::Request(RequestError::Invalid { .. } | RequestError::EntryTooLarge { .. }));
         if is_final { Self::Refused(error.to_string()) } else { Self::Failed(error.to_string()) }
@@ -54,25 +67,44 @@ impl From<WatchError> for Error {
             WatchError::HistoryGone { .. } | WatchError::LateVersion { .. } => {
                 Self::broken("the primary no longer has the changes since the checkpoint")
             }
+            WatchError::HoldRemoved { name } => Self::hold_removed(&name),
             WatchError::Failed(error) => error.into(),
             other => Self::Failed(other.to_string()),
         }
     }
 }
 
+/// Returns false for a write that full disks have refused, and passes all other errors on.
+pub(crate) fn is_taken(outcome: Result<()>) -> Result<bool> {
+    match outcome {
+        Err(Error::Full(_)) => Ok(false),
+        outcome => outcome.map(|()| true),
+    }
+}
+
 /// Repeats a request after a retryable error or an unknown outcome. A write may use this only if a delayed earlier try
-/// conflicts with the later one, so that the earlier try cannot take effect afterwards.
+/// conflicts with the later one, so that the earlier try cannot take effect afterwards. A full disk ends the tries.
 pub(crate) async fn retry<T, F>(request: impl Fn() -> F) -> Result<T>
 where
     F: Future<Output = Result<T, txn::Error>>,
 {
-    for _ in 1..TRIES {
-        match Box::pin(request()).await {
-            Err(error) if error.is_retryable() || error.is_undetermined() => {}
-            outcome => return Ok(outcome?),
+    let mut tries = 0;
+    let mut is_in_doubt = false;
+    loop {
+        let error = match Box::pin(request()).await {
+            Ok(answer) => return Ok(answer),
+            Err(error) => error,
+        };
+        tries += 1;
+        is_in_doubt |= error.is_undetermined();
+        let may_pass = error.is_retryable() && !error.is_disk_full() || error.is_undetermined();
+        if error.is_disk_full() && is_in_doubt {
+            // `Full` would say that the write has had no effect, but an earlier try may have committed.
+            return Err(Error::Failed(error.to_string()));
+        } else if !may_pass || tries == TRIES {
+            return Err(error.into());
         }
     }
-    Ok(Box::pin(request()).await?)
 }
 
 /// One of the two clusters: the primary or the standby.
@@ -122,13 +154,14 @@ pub trait Outside: Sync {
 /// The settings of the standby commands.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// How long the primary keeps its history after the replicator has last renewed its hold.
+    /// How long the primary keeps its history after the replicator has last made progress.
     pub hold: Duration,
     /// The target size of one transaction at the standby. Once the collected changes have this size, the replicator
     /// stops collecting at the next resolved ts.
     pub set_bytes: usize,
     /// The most bytes of changes that are collected without a resolved ts. The replicator then writes what it has, and
-    /// the standby is inconsistent until the rest has arrived (M13).
+    /// the standby is inconsistent until the rest has arrived (M13). This also bounds the changes that wait for a full
+    /// standby (M18).
     pub part_bytes: usize,
     /// The memory limits of the watch that reads the primary.
     pub watch: Limits,
