@@ -25,15 +25,8 @@ macro_rules! scenes {
 }
 
 /// Scenes that show a known fault of the product.
-const FAILING: &[&str] = &[
-    "deletes_meet_full_disks",
-    "deletes_meet_a_smaller_follower",
-    "servers_join_full_disks",
-    "a_full_primary_switches_over",
-    "a_full_standby_takes_over",
-    "deletes_meet_a_full_standby",
-    "full_sites_are_cured",
-];
+const FAILING: &[&str] =
+    &["deletes_meet_full_disks", "deletes_meet_a_smaller_follower", "servers_join_full_disks", "full_sites_are_cured"];
 
 #[test]
 fn every_scene_is_played() {
@@ -505,4 +498,22 @@ scenes! {
     a_replicator_outlives_a_failover: 0;
     // A leased key stays, a freed one goes, or a revision changes (M14). An etcd port serves stale keys (M10).
     leased_keys_change_clusters: 0;
+    // A full standby takes a set that grows, loses its hold, or never takes the later deletes (M18).
+    a_full_standby_folds_its_backlog: 0;
+    // A backlog that is larger than the memory tears a full standby, or stops it (M18).
+    a_backlog_outgrows_the_memory: 0;
+    // A full sync never reaches the deletes behind a refused put (M18).
+    a_full_sync_deletes_on_full_disks: 0;
+    // A hold is renewed without progress (M13).
+    a_stuck_standby_lets_its_hold_end: 0;
+    // A replicator sets a hold again that an operator has removed (M13).
+    a_removed_hold_stays_removed: 0;
+    // A full disk refuses the record of a standby, or its adoption by the etcd port (M16, M17).
+    roles_change_on_full_disks: 0;
+    // A switchover on full disks leaves both sites fenced (M16).
+    full_disks_stop_a_switchover: 0;
+    // The same faults on disks that clients have filled (M16 to M18).
+    a_full_primary_switches_over: 0;
+    a_full_standby_takes_over: 0;
+    deletes_meet_a_full_standby: 0;
 }

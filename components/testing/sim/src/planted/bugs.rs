@@ -738,6 +738,15 @@ bugs! {
     a_first_mark_that_is_whole: "first-mark-is-whole", "M13", Calm in a_replicator_dies_in_a_window,
         "After a kill the first mark counts as consistent, and later parts of a window stay.",
         &[("scene", "must add up")];
+    a_hold_that_is_renewed_without_progress: "hold-renewed-without-progress", "M13", Calm in a_stuck_standby_lets_its_hold_end,
+        "The replicator of a stuck standby renews its hold, so the primary's disks fill for ever.",
+        &[("scene", "must end without progress")];
+    a_short_disk_that_ends_a_hold: "short-disk-ends-hold", "M13", Calm in a_full_standby_folds_its_backlog,
+        "A full disk ends the hold of a standby, which then stops for good.",
+        &[("scene", "a catch-up must end")];
+    sets_that_are_all_marked: "every-set-is-marked", "M18", Calm in a_full_standby_folds_its_backlog,
+        "Each set claims to add no data, so a full standby spends the space that it needs to take over.",
+        &[("scene", "must take no set that grows")];
     an_ownership_that_is_copied: "ownership-copied", "M14", Calm in leased_keys_change_clusters,
         "The records of leased keys are copied as they are.",
         &[("scene", "must delete its own keys")];

@@ -22,6 +22,7 @@ mod expiry;
 mod faults;
 mod feeds;
 mod followers;
+mod full_sites;
 mod groups;
 mod hosted;
 mod hosts;
@@ -292,6 +293,13 @@ pub const SCENES: &[Scene] = &[
     scene!(space::a_full_standby_takes_over scaled),
     scene!(space::deletes_meet_a_full_standby scaled),
     scene!(space::full_sites_are_cured scaled),
+    scene!(full_sites::a_full_standby_folds_its_backlog),
+    scene!(full_sites::a_backlog_outgrows_the_memory),
+    scene!(full_sites::a_full_sync_deletes_on_full_disks),
+    scene!(full_sites::a_stuck_standby_lets_its_hold_end),
+    scene!(full_sites::a_removed_hold_stays_removed),
+    scene!(full_sites::roles_change_on_full_disks),
+    scene!(full_sites::full_disks_stop_a_switchover),
     scene!(hosted::a_deposed_coordinator_is_asked by Init),
     scene!(hosted::a_coordinator_misses_a_term by Init),
     scene!(hosted::members_take_timestamps),

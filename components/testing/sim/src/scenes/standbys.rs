@@ -25,7 +25,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const TTL: Duration = Duration::from_secs(8);
 const ANY_MEMORY: Budget<'static> = &|_| Ok(());
 
-async fn put(client: &Client, key: &'static str) -> Result<(), Error> {
+pub(super) async fn put(client: &Client, key: &'static str) -> Result<(), Error> {
     let put = |txn: Transaction| async move {
         txn.put(key, "value");
         Ok(())
@@ -39,11 +39,11 @@ async fn has(client: &Client, key: &'static str) -> Result<bool, Error> {
 
 impl Sites<'_> {
     /// The checkers of one cluster know no lease that another cluster has granted or revoked.
-    fn excuse_leases(&mut self) {
+    pub(super) fn excuse_leases(&mut self) {
         self.stages.iter_mut().for_each(|stage| excuse_transactions(&mut stage.simulation.world));
     }
 
-    fn fail_over(&mut self, site: usize) -> Played {
+    pub(super) fn fail_over(&mut self, site: usize) -> Played {
         self.run("a failover", |both| async move { both.at(site).failover(false).await }).map(drop)
     }
 
