@@ -49,6 +49,12 @@ impl Levels {
         self.files.iter().chain([&self.sorted[BASE]]).map(Run::bytes).sum()
     }
 
+    /// What one step of a compaction below the first levels may write.
+    pub(super) fn step_bytes(&self) -> u64 {
+        let below: u64 = self.sorted[MIDDLE..].iter().map(Run::bytes).sum();
+        below.min((STEP_MEMTABLES.0 + STEP_MEMTABLES.1) * self.memtable_bytes)
+    }
+
     pub(super) fn flush(&mut self) {
         let table = std::mem::take(&mut self.memtable);
         if !table.is_empty() {

@@ -78,9 +78,10 @@ impl Tables {
         self.families.iter().map(Levels::bytes).sum::<u64>() + output
     }
 
-    /// What the next compactions out of level 0 may write.
+    /// What the next compactions out of level 0 may write, and one step below them.
     pub(super) fn backlog_bytes(&self) -> u64 {
-        self.families.iter().map(Levels::backlog_bytes).sum()
+        let step = self.families.iter().map(Levels::step_bytes).max().unwrap_or(0);
+        self.families.iter().map(Levels::backlog_bytes).sum::<u64>() + step
     }
 
     /// Fails if a flush or a compaction has found no space.

@@ -6,6 +6,9 @@ use crate::Disk;
 /// With memtables of 1 KiB in the state engine, and of 2 KiB in the log engine.
 const CAPACITY: u64 = 1 << 20;
 
+/// The most that a compaction below the first levels writes at a time.
+const STEP_BYTES: u64 = 12 << 10;
+
 fn open_with_tables() -> (MemDisk, MemLogEngine, MemStateEngine) {
     let disk = MemDisk::default();
     disk.keep_tables(CAPACITY);
@@ -38,12 +41,12 @@ fn a_delete_takes_space_until_a_compaction() {
     state.flush().unwrap();
     state.adapt();
     assert_eq!(disk.used_bytes(), before + 20 * 12);
-    assert_eq!(state.compaction_bytes(), 20 * 12);
+    assert_eq!(state.compaction_bytes(), STEP_BYTES + 20 * 12);
     assert_eq!(state.approximate_bytes(&range).unwrap(), 20 * (112 + 12));
     assert_eq!((state.approximate_keys(&range).unwrap(), state.approximate_deletions(&range).unwrap()), (0, 20));
     state.compact(&range);
     assert_eq!(disk.used_bytes(), before - 20 * 112);
-    assert_eq!((state.approximate_bytes(&range).unwrap(), state.compaction_bytes()), (0, 0));
+    assert_eq!((state.approximate_bytes(&range).unwrap(), state.compaction_bytes()), (0, STEP_BYTES));
 }
 
 #[test]
@@ -102,10 +105,10 @@ fn an_ingest_links_its_file_and_flushes_what_it_covers() {
     let (disk, _log, state) = open_with_tables();
     let empty = disk.used_bytes();
     ingest(&state, Path::new("files"), "first", DATA, &[("key", "value")]);
-    assert_eq!((disk.used_bytes() - empty, state.compaction_bytes()), (16, 0));
+    assert_eq!((disk.used_bytes() - empty, state.compaction_bytes()), (16, 16));
     batch(&state, |batch| batch.delete_range(DATA, KeyRange::all()));
     ingest(&state, Path::new("files"), "second", DATA, &[("key", "other")]);
-    assert_eq!((disk.unflushed_state_batches(), state.compaction_bytes()), (0, 16));
+    assert_eq!((disk.unflushed_state_batches(), state.compaction_bytes()), (0, 32));
     state.compact(&KeyRange::all());
     assert_eq!(disk.used_bytes() - empty, 16);
 }
