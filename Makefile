@@ -30,7 +30,7 @@ CARGO := scripts/cargo
 # The commit of the last release: `make upgrade` begins with it, and `make bench` compares with it.
 LAST_RELEASE := 678f8405
 
-.PHONY: help run dashboards build test test-long test-all release-check s3 minio clients page picture chaos drills balance kubernetes pods etcd-model patroni upgrade power-cuts sim sim-soak hunts lint verify fix bench counts protocol release dist dist-test install-test deb deb-test clean setup
+.PHONY: help run dashboards build test test-long test-all release-check s3 minio clients page picture chaos drills balance kubernetes pods etcd-model patroni upgrade power-cuts sim sim-soak sim-space hunts lint verify fix bench counts protocol release dist dist-test install-test deb deb-test clean setup
 
 # Builds what the flags in $(2) select, and prints the path of the executable $(1).
 executable = $(CARGO) build $(CARGO_FLAGS) $(FEATURES) $(2) --message-format json-render-diagnostics \
@@ -77,7 +77,7 @@ SELECTION = --package raftyard-features --package $(if $(filter raftyard,$(CRATE
 
 # Machines and drivers do not wait for RocksDB. Once it is there, they take its Zstandard, and so share the one build.
 ifeq ($(ROCKSDB_LIB_DIR)$(wildcard $(or $(CARGO_TARGET_DIR),target)/rocksdb/*/complete),)
-sim sim-soak hunts protocol: export ROCKSDB := none
+sim sim-soak sim-space hunts protocol: export ROCKSDB := none
 ifneq ($(filter-out engine_rocks embed server raftyard,$(CRATE)),)
 test: export ROCKSDB := none
 endif
@@ -192,6 +192,12 @@ sim-soak: JOBS ?= 2
 sim-soak: SEED ?= $(shell date +%s)
 sim-soak: setup ## run RUNS simulated clusters, or for MINUTES=10, JOBS=2 at a time, each with its own seed from SEED on (now)
 	@$(SIMULATOR); $(ALONE) "$$simulator" $(MINUTES:%=--minutes %) $(RUNS:%=--runs %) --jobs $(JOBS) --seed $(SEED) --profile all $(ARGS)
+
+sim-space: RUNS ?= 100
+sim-space: JOBS ?= 2
+sim-space: SEED ?= $(shell date +%s)
+sim-space: setup ## fill and cure two simulated sites RUNS=100 times, JOBS=2 at a time, each with its own seed from SEED on (now)
+	@$(SIMULATOR); $(ALONE) "$$simulator" --runs $(RUNS) --jobs $(JOBS) --seed $(SEED) --profile calm --scene full_sites_are_cured $(ARGS)
 
 hunts: HUNTS := components/testing/sim/tests/hunts.txt
 hunts: setup ## choose anew the seeds that find the planted bugs, after a change of the order of events

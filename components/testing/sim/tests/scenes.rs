@@ -24,13 +24,9 @@ macro_rules! scenes {
     };
 }
 
-/// Scenes that show a known fault of the product.
-const FAILING: &[&str] =
-    &["deletes_meet_full_disks", "deletes_meet_a_smaller_follower", "servers_join_full_disks", "full_sites_are_cured"];
-
 #[test]
 fn every_scene_is_played() {
-    let played: BTreeSet<&str> = PLAYED.iter().chain(FAILING).copied().collect();
+    let played: BTreeSet<&str> = PLAYED.iter().copied().collect();
     assert_eq!(played, SCENES.iter().map(|scene| scene.name).collect());
 }
 
@@ -516,4 +512,19 @@ scenes! {
     a_full_primary_switches_over: 0;
     a_full_standby_takes_over: 0;
     deletes_meet_a_full_standby: 0;
+
+    // Each write is judged alone, and their sum ends in ENOSPC (D18).
+    deletes_meet_full_disks: 0;
+    // Only the leader's disk counts (D18).
+    deletes_meet_a_smaller_follower: 0;
+    // Deletes leave no room for GC (D18).
+    deletes_go_on_under_a_hold: 0;
+    // A booking ends before its flush (D18).
+    deletes_wait_in_large_memtables: 0;
+    // Regions that cannot be sent are split without end (D18).
+    a_server_joins_spent_disks: 0;
+    // No snapshot fits a full disk, so new servers get no region (D18).
+    servers_join_full_disks: 0;
+    // One story. `make sim-space` plays many.
+    full_sites_are_cured: 0;
 }

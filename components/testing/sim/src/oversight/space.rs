@@ -1,13 +1,17 @@
 //! What `raftyard ctl health` says about space: full disks, and the holds that keep garbage on them.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use metadata::{Barrier, View};
-use overview::collection::{self, GcState};
+use overview::collection::{self, Collection, GcState};
 use overview::problem::Problem;
 use overview::watches::HoldRow;
 use overview::{Overview, PendingFindings};
+use types::Remedy;
 
 use super::health::HealthCheck;
+use crate::setup::scale::LIFE_TIME;
 use crate::world::World;
 
 /// The problems of one look. Those that must last before health names them are missing.
@@ -20,7 +24,10 @@ pub(crate) fn problems(world: &World) -> Vec<Problem> {
         };
         store.status.capacity_bytes = Some(disk.capacity * world.shape.scale);
         store.status.available_bytes = Some(disk.available * world.shape.scale);
-        poll.probes.answers.get_mut(&store.id()).into_iter().for_each(|now| now.disk_full = disk.is_full);
+        if let Some(now) = poll.probes.answers.get_mut(&store.id()) {
+            now.disk_full = disk.is_full;
+            now.collection = Some(Collection { life_time_seconds: LIFE_TIME.as_secs(), ..Collection::default() });
+        }
     }
     if let Some(state) = world.ask_coordinator(gc_state) {
         poll.kind = world.shape.kind;
@@ -30,6 +37,15 @@ pub(crate) fn problems(world: &World) -> Vec<Problem> {
     }
     PendingFindings::default().track(&mut poll, world.now);
     Overview::new(&poll, 0).problems
+}
+
+/// The holds whose removal is a remedy.
+pub(crate) fn named_holds(world: &World) -> BTreeSet<String> {
+    let hold = |remedy: Remedy| match remedy {
+        Remedy::RunIrreversible { args, .. } if args.first().is_some_and(|it| it == "hold") => args.last().cloned(),
+        _ => None,
+    };
+    problems(world).into_iter().flat_map(|problem| problem.remedies).filter_map(hold).collect()
 }
 
 /// The coordinator's answer about safe points.

@@ -75,6 +75,21 @@ bugs! {
     writes_that_fill_full_disks: "growth-on-full-disk", "D18", Calm about SmallDisks,
         "A leader takes writes that grow the data although the disks of most members are full.",
         &[("opening", "on a sound disk")];
+    bookings_without_a_sum: "no-sum-of-bookings", "D18", Calm in deletes_meet_full_disks,
+        "Each write must fit the room by itself, whatever the writes before it have booked.",
+        &[NO_SPACE];
+    bookings_at_the_leader_alone: "only-leader-books", "D18", Calm in deletes_meet_a_smaller_follower,
+        "A leader books no space at the followers that its quorum needs.",
+        &[NO_SPACE];
+    bookings_that_end_at_apply: "booking-ends-at-apply", "D18", Calm in deletes_wait_in_large_memtables,
+        "A booking ends when its write is applied, although the flush is yet to come.",
+        &[NO_SPACE];
+    deletes_in_the_last_eighth: "frees-take-last-eighth", "D18", Calm in deletes_go_on_under_a_hold,
+        "Deletes may take the part of the reserve that is for GC and for the ends of locks.",
+        &[NO_SPACE];
+    splits_without_a_floor: "splits-without-floor", "D18", Calm in a_server_joins_spent_disks,
+        "A region whose snapshot does not fit is split, however small it is.",
+        &[("scene", "must end at a floor")];
     a_log_that_outgrows_its_data: "log-outgrows-data", "D18", Calm about LongAbsence,
         "A leader keeps as much log for a member that is away as any log may have, however small the region.",
         &[("absence", "keeps a log of")];
@@ -234,9 +249,6 @@ bugs! {
         &[("scene", "a spent disk must refuse")];
     large_deletes_on_a_spent_disk: "deletes-in-large-batches", "D18", Calm in gc_runs_on_spent_disks,
         "One batch of the GC is larger than the rest of the disk.",
-        &[("opening", "on a sound disk")];
-    fast_deletes_on_a_spent_disk: "deletes-at-full-speed", "D18", Calm in gc_runs_beside_spent_followers,
-        "Small batches of the GC fill the rest of a follower's disk before a flush frees any space.",
         &[("opening", "on a sound disk")];
     a_store_that_decides_the_kind: "store-decides-kind", "T21", Calm in two_kinds_race,
         "A store of an open cluster takes the kind of its first client without a question to the coordinator.",

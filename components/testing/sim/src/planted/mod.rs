@@ -159,6 +159,9 @@ fn is_said_by(what: &str, checker: &str, part: &str) -> bool {
 /// What the ledger says of entries that are applied too early.
 const NOT_DURABLE: (&str, &str) = ("ledger", "not durable in the store's own log");
 
+/// What is said of a store that has met ENOSPC.
+const NO_SPACE: (&str, &str) = ("opening", "the disk is full");
+
 /// What clients can see of a read that missed a write.
 const STALE_READ: &[(&str, &str)] = &[("linearizability", ""), ("counters", ""), ("scans", "")];
 

@@ -2,7 +2,7 @@
 //!
 //! Whether a full store survives depends on proportions. On a disk of 2 GiB the reserve has 205 MiB, an entry has up to
 //! 8 MiB, and a region has 256 MiB. A run cannot write so much, so it divides all sizes by one number. It also shortens
-//! `gc.life-time`, and the other periods of many minutes with it. Ticks and periods of seconds stay.
+//! `gc.life-time`, and the other periods of many minutes with it. Ticks and most short periods stay.
 
 use std::time::Duration;
 
@@ -56,6 +56,8 @@ impl Shape {
         ] {
             *time /= HASTE;
         }
+        // On a full disk each upkeep lets one more write pass, so GC needs many upkeeps in a life time.
+        store.upkeep_interval /= 5;
         placement.store_limit *= u64::from(HASTE);
     }
 }

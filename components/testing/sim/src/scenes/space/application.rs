@@ -28,6 +28,7 @@ const TTL: Duration = Duration::from_secs(9);
 pub(super) const ETCD_PREFIX: &str = "app/";
 const ETCD_KEYS: u64 = 40;
 const ETCD_VALUE_BYTES: usize = 8 << 10;
+pub(super) const ETCD_BYTES: u64 = ETCD_KEYS * ETCD_VALUE_BYTES as u64;
 
 const ANY_MEMORY: Budget<'static> = &|_| Ok(());
 

@@ -2,10 +2,12 @@
 
 use futures::future::join_all;
 use txn::Protocol;
+use txn::watch::Hold;
+use types::Timestamp;
 
-use super::keys::Keys;
-use super::{COPY_TIME, PROMISED_TIME};
-use crate::scenes::stage::{Played, StagedCluster};
+use super::keys::{Keys, is_disk_full};
+use super::{COPY_TIME, PROMISED_TIME, SECOND};
+use crate::scenes::stage::{Played, StagedCluster, require};
 use crate::setup::scale::DISK_BYTES;
 
 /// A delete of such a key takes as much space as its put.
@@ -28,10 +30,25 @@ impl StagedCluster<'_> {
         self.run_within(PROMISED_TIME, "the first puts", Box::pin(keys.put(self.client.clone(), 0..count)))
     }
 
+    /// Deletes the long keys again and again. Each delete adds a version.
+    fn delete_until_refused(&mut self) -> Played {
+        let client = self.client.clone();
+        let deletes = async move {
+            let keys = Keys { commit: Protocol::OnePhase, ..LONG_KEYS };
+            for first in (0..LONG_KEY_COUNT).step_by(10).cycle() {
+                if keys.write(&client, first..first + 10, None).await.is_err_and(|error| is_disk_full(&error)) {
+                    return;
+                }
+            }
+        };
+        self.run_within(3 * PROMISED_TIME, "deletes are refused", Box::pin(deletes))
+    }
+
     /// Four clients delete the long keys. Then puts must pass again.
-    fn delete_long_keys(&mut self) -> Played {
+    fn delete_long_keys(&mut self, commit: Protocol) -> Played {
+        let keys = Keys { commit, ..LONG_KEYS };
         let share = LONG_KEY_COUNT / 4;
-        let clients = [0, 1, 2, 3].map(|at| LONG_KEYS.delete(self.client.clone(), at * share..(at + 1) * share));
+        let clients = [0, 1, 2, 3].map(|at| keys.delete(self.client.clone(), at * share..(at + 1) * share));
         self.run_within(3 * PROMISED_TIME, "the deletes", Box::pin(async { _ = join_all(clients).await }))?;
         self.run_within(PROMISED_TIME, "a put after the deletes", Box::pin(LONG_KEYS.put(self.client.clone(), 0..1)))
     }
@@ -41,18 +58,57 @@ impl StagedCluster<'_> {
 pub(in crate::scenes) fn deletes_meet_full_disks(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_with_keys([DISK_BYTES; 6], LONG_KEYS, LONG_KEY_COUNT)?;
     stage.fill_by_others(&[0, 1, 2])?;
-    stage.delete_long_keys()
+    stage.delete_long_keys(Protocol::TwoPhase)
 }
 
-/// The same at a leader with a large and empty disk. One follower is off, so the quorum needs the full one.
+/// The same at a leader with a larger, empty disk. One follower is off, so the quorum needs the full one.
 pub(in crate::scenes) fn deletes_meet_a_smaller_follower(stage: &mut StagedCluster<'_>) -> Played {
-    let mut capacities = [16 * DISK_BYTES; 6];
+    // A batch of GC grows with the leader's disk up to a fixed size, which is not scaled. Beside a far larger leader it
+    // would weigh more than the largest entry.
+    let mut capacities = [2 * DISK_BYTES; 6];
     capacities[2] = DISK_BYTES;
     stage.open_with_keys(capacities, LONG_KEYS, LONG_KEY_COUNT)?;
     stage.lead("a/", 0)?;
     stage.fill_by_others(&[2])?;
     stage.turn_off(1);
-    stage.delete_long_keys()
+    stage.delete_long_keys(Protocol::OnePhase)
+}
+
+/// Under a hold a delete frees nothing. A client deletes until it is refused, and GC must still have room afterwards.
+pub(in crate::scenes) fn deletes_go_on_under_a_hold(stage: &mut StagedCluster<'_>) -> Played {
+    stage.open_with_keys([DISK_BYTES; 6], LONG_KEYS, LONG_KEY_COUNT)?;
+    let client = stage.client.clone();
+    let at = Timestamp(stage.timestamp()?);
+    stage.run("a hold", Box::pin(async move { client.set_hold(&Hold::new("audit"), at).await }))?;
+    stage.fill_by_others(&[0, 1, 2])?;
+    stage.delete_until_refused()?;
+    let client = stage.client.clone();
+    stage.run("the end of a hold", Box::pin(async move { client.remove_hold("audit").await }))?;
+    stage.delete_long_keys(Protocol::OnePhase)
+}
+
+/// Memtables have a least size, so on a tiny disk they are a large part of the reserve. No measurement sees their data.
+pub(in crate::scenes) fn deletes_wait_in_large_memtables(stage: &mut StagedCluster<'_>) -> Played {
+    stage.give_disks([48 * DISK_BYTES; 6]);
+    stage.simulation.world.nodes[..3].iter().for_each(|node| node.disk.set_capacity(DISK_BYTES));
+    stage.open_hosted()?;
+    stage.fill_by_others(&[0, 1, 2])?;
+    stage.delete_until_refused()?;
+    stage.pass(2 * SECOND)
+}
+
+/// A backlog of compactions leaves no room for the file of any snapshot, however small its region is.
+pub(in crate::scenes) fn a_server_joins_spent_disks(stage: &mut StagedCluster<'_>) -> Played {
+    const KEYS: Keys = Keys { value_bytes: 2 << 10, ..LARGE_VALUES };
+    stage.open_with_keys([DISK_BYTES; 6], KEYS, 200)?;
+    stage.fill_by_others(&[0, 1, 2])?;
+    stage.simulation.world.nodes[..3].iter().for_each(|node| node.disk.set_compaction_bytes(DISK_BYTES / 10));
+    stage.join()?;
+    (0..40).try_for_each(|_| {
+        stage.pass(SECOND / 2)?;
+        let regions = stage.simulation.world.led().len();
+        require(regions < 24, "the splits must end at a floor", regions)
+    })
 }
 
 /// Three empty servers join three full ones, each of whose regions is larger than the reserve.

@@ -1,7 +1,7 @@
-//! Scenes of full disks (D18), at [a small scale](crate::setup::scale). The disks take space as RocksDB does, so a store
-//! that books too little meets ENOSPC, and the checker `opening` reports that.
+//! Scenes of full disks (D18), at [a small scale](crate::setup::scale). The disks take space as RocksDB does, so a
+//! store that books too little meets ENOSPC, and the checker `opening` reports that.
 //!
-//! Reading order: this file, `keys`, `disks`, `standbys`; then `application` and `cure`, whose seed draws a whole story.
+//! Reading order: this file, `keys`, `disks`, `standbys`; then `application` and `cure`, which play a whole story.
 
 mod application;
 mod cure;
@@ -61,13 +61,13 @@ impl StagedCluster<'_> {
         self.pass(2 * SECOND)
     }
 
-    /// The used bytes of each store's disk in KiB, and the findings of health.
+    /// The used bytes of each store's disk in KiB, and the problems that health finds.
     fn describe_space(&self) -> String {
         let world = &self.simulation.world;
         let disks = world.nodes.iter().filter(|node| node.is_in_service).filter_map(|node| {
             Some(format!("{} of {}", node.disk.used_bytes() >> 10, node.disk.space()?.capacity >> 10))
         });
-        let findings = oversight::space::problems(world).into_iter().map(|problem| problem.finding);
-        format!("{} KiB; {}", Vec::from_iter(disks).join(", "), Vec::from_iter(findings).join(" "))
+        let findings = oversight::space::problems(world).into_iter().map(|problem| (problem.kind, problem.store_ids));
+        format!("{} KiB; {:?}", Vec::from_iter(disks).join(", "), Vec::from_iter(findings))
     }
 }

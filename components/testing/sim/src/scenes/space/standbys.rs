@@ -66,7 +66,7 @@ async fn delete_a_key(client: &Client) -> Result<(), Error> {
 }
 
 impl Sites<'_> {
-    /// Lets time pass until `look` is content. A failure says what health says.
+    /// Lets time pass until `look` is content.
     pub(super) fn within(
         &mut self,
         bound: Duration,
@@ -76,12 +76,17 @@ impl Sites<'_> {
         let end = self.stages[0].simulation.world.now + bound;
         while !look(self)? {
             if self.stages[0].simulation.world.now > end {
-                let problems = [0, 1].map(|site| self.stages[site].describe_space());
-                return Err(format!("scene: not within {} simulated seconds: {what}; {problems:?}", bound.as_secs()));
+                return Err(self.lateness(bound, what));
             }
             self.pass(LOOK_PERIOD)?;
         }
         Ok(())
+    }
+
+    /// The failure of a wait, with the state of the disks at both sites.
+    pub(super) fn lateness(&self, bound: Duration, what: &str) -> String {
+        let sites = [0, 1].map(|site| self.stages[site].describe_space());
+        format!("scene: not within {} simulated seconds: {what}; {sites:?}", bound.as_secs())
     }
 
     /// Runs a task that may take long.
@@ -153,6 +158,9 @@ pub(in crate::scenes) fn a_full_primary_switches_over(stage: &mut StagedCluster<
 /// The primary is lost while its standby is full and behind.
 pub(in crate::scenes) fn a_full_standby_takes_over(stage: &mut StagedCluster<'_>) -> Played {
     with_standby(stage, [[DISK_BYTES; 6]; 2], |sites, _replicator| {
+        // The promotion must then write the records of the etcd port.
+        let front = sites.start_front(0);
+        sites.run("the start of a front", |_| async move { front.sync().await })?;
         sites.put_values(0..4)?;
         sites.fill_by_others(1)?;
         sites.put_values(4..8)?;
