@@ -45,8 +45,10 @@ pub fn refusal(rules: &Rules, request: &Request) -> Option<Result<Answer, Reques
     };
     match request {
         // A prewrite with an epoch is not checked. It comes from the replicator, which copies a primary cluster's
-        // writes into this standby cluster, and the primary cluster has already checked those writes (M14).
-        Request::Prewrite(prewrite) if prewrite.epoch == 0 => {
+        // writes into this standby cluster, and the primary cluster has already checked those writes (M14). Nor is a
+        // prewrite checked that adds no data, such as a revoke that returns reserved values. Only root and the stores
+        // can make that promise (T8).
+        Request::Prewrite(prewrite) if prewrite.epoch == 0 && !prewrite.adds_no_data => {
             // An earlier copy of a retried prewrite may have passed before the mark reached its store, and may have
             // committed the transaction. The retry must not be refused after such a commit. So the check takes its
             // `start_ts` as two seconds (`SPREAD`) older.

@@ -6,7 +6,7 @@ use rights::{NamedPrefix, QuotaUsage};
 use types::remedy::Remedy;
 use types::units::Size;
 
-use super::{Kind, NAMED, Problem, capital, time};
+use super::{Kind, NAMED, Problem, capital, steps, time};
 use crate::poll::Poll;
 
 /// The GC safe point passes a write within so many life times, unless something holds it back. The next measurement
@@ -39,7 +39,10 @@ fn problem(poll: &Poll, usage: &QuotaUsage) -> Problem {
                 remedies.push(Remedy::wait("GC, counted in KiB", waiting_bytes.div_ceil(1 << 10), within));
             }
             Ok(_) => {}
-            Err(obstacle) => text += &format!(" {obstacle}"),
+            Err(obstacle) => {
+                text += &format!(" {obstacle}");
+                remedies.extend(steps::remove_holds(poll));
+            }
         }
     }
     // A standby takes no deletes, and gets its quotas from its primary.
