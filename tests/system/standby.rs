@@ -17,7 +17,9 @@ use crate::support::{Cluster, ClusterShape, run};
 
 const PAGE: &str = include_str!("../../docs/standby.md");
 
+/// The JSON in a command's output. The line of its error comes through another pipe, and may stand anywhere.
 pub fn parsed(said: &str) -> Value {
+    let said: String = said.split_inclusive('\n').filter(|line| !line.starts_with("raftyard: ")).collect();
     let answer = said.find('{').and_then(|at| serde_json::Deserializer::from_str(&said[at..]).into_iter().next());
     answer.and_then(Result::ok).unwrap_or_else(|| panic!("no JSON in: {said}"))
 }
