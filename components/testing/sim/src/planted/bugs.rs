@@ -72,9 +72,9 @@ bugs! {
     commits_that_are_told_early: "commit-told-early", "D17", Calm,
         "A leader tells of a commit before the leader itself has applied the entry.",
         &[("ahead", "its leader on store")];
-    writes_that_fill_full_disks: "growth-on-full-disk", "D18", Calm about SmallDisks,
+    writes_that_fill_full_disks: "growth-on-full-disk", "D18", Calm in disks_fill_up,
         "A leader takes writes that grow the data although the disks of most members are full.",
-        &[("opening", "on a sound disk")];
+        &[("scene", "a full disk must refuse a put")];
     bookings_without_a_sum: "no-sum-of-bookings", "D18", Calm in deletes_meet_full_disks,
         "Each write must fit the room by itself, whatever the writes before it have booked.",
         &[NO_SPACE];
