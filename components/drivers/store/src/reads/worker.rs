@@ -175,7 +175,10 @@ impl PendingRead {
 
     /// Has due keys deleted, and then reads again under the same grant: the data only get newer (X3).
     fn expire(mut self, reads: &Reads, query: Query, grant: ReadGrant, due: &mut DueKeys) {
-        if self.expiries >= MAX_EXPIRIES {
+        // On a full disk, deletes wait for room. Many readers would fill that queue with the same keys, so they leave
+        // them to the region's pass. A get costs no more than a client's delete of its key (D18).
+        let is_one_key = self.expiries == 0 && due.len() == 1;
+        if self.expiries >= MAX_EXPIRIES || !is_one_key && reads.env.metrics.disk_full.get() > 0 {
             return self.refuse_as_busy(reads.meter(), "the read has met many expired keys, which are being deleted");
         }
         self.expiries += 1;
