@@ -5,7 +5,7 @@
 //! leads. From a sum of 8 GiB on, the prefix is *near* its quota. The estimate also holds garbage and the history of
 //! the etcd port, which the application cannot remove. So the meters now count the keys themselves, and the stores
 //! reclaim the garbage (T20). At a count of 10 GiB the marker marks the prefix as *full* in the policy, and the ports
-//! [refuse](refusal) its puts.
+//! [refuse](refusal()) its puts.
 //!
 //! The caller carries the questions and the answers, keeps the policy, and provides the threads.
 //!
