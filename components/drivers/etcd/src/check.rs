@@ -65,29 +65,29 @@ fn operations(request: &TxnRequest, most: usize) -> Result<(), Error> {
 
 /// Returns whether a Txn has a put or a delete in any branch.
 pub fn may_write(request: &TxnRequest) -> bool {
-    request.success.iter().chain(&request.failure).any(|operation| match &operation.request {
-        Some(Request::RequestPut(_) | Request::RequestDeleteRange(_)) => true,
-        Some(Request::RequestTxn(nested)) => may_write(nested),
-        Some(Request::RequestRange(_)) | None => false,
-    })
+    any_operation(request, |operation| matches!(operation, Request::RequestPut(_) | Request::RequestDeleteRange(_)))
 }
 
 /// Returns whether any branch has a put.
 pub fn may_put(request: &TxnRequest) -> bool {
-    request.success.iter().chain(&request.failure).any(|operation| match &operation.request {
-        Some(Request::RequestPut(_)) => true,
-        Some(Request::RequestTxn(nested)) => may_put(nested),
-        Some(Request::RequestRange(_) | Request::RequestDeleteRange(_)) | None => false,
-    })
+    any_operation(request, |operation| matches!(operation, Request::RequestPut(_)))
 }
 
 /// Returns whether an operation in any branch is for more than one key.
 pub fn has_range(request: &TxnRequest) -> bool {
+    any_operation(request, |operation| match operation {
+        Request::RequestRange(range) => !range.range_end.is_empty(),
+        Request::RequestDeleteRange(delete) => !delete.range_end.is_empty(),
+        Request::RequestPut(_) | Request::RequestTxn(_) => false,
+    })
+}
+
+/// Returns whether `is_wanted` holds for a range, a put or a delete in any branch, also in a nested Txn.
+fn any_operation(request: &TxnRequest, is_wanted: fn(&Request) -> bool) -> bool {
     request.success.iter().chain(&request.failure).any(|operation| match &operation.request {
-        Some(Request::RequestRange(range)) => !range.range_end.is_empty(),
-        Some(Request::RequestDeleteRange(delete)) => !delete.range_end.is_empty(),
-        Some(Request::RequestTxn(nested)) => has_range(nested),
-        Some(Request::RequestPut(_)) | None => false,
+        Some(Request::RequestTxn(nested)) => any_operation(nested, is_wanted),
+        Some(operation) => is_wanted(operation),
+        None => false,
     })
 }
 

@@ -1,6 +1,6 @@
 //! Compactions on request.
 
-use types::{KeyRange, StoreId};
+use types::KeyRange;
 
 use super::StoreHandle;
 
@@ -24,10 +24,5 @@ impl StoreHandle {
             return Err("the compaction has failed: read the store's log, and check the space on its disk".to_owned());
         }
         Ok(())
-    }
-
-    /// Whether the disk of a store is full: of this store, or of one with which it shares a region.
-    pub fn is_disk_full_at(&self, store: StoreId) -> bool {
-        if store == self.ident().store { self.disk().is_full } else { self.parts.disk.accounts().is_full_at(store) }
     }
 }

@@ -4,7 +4,7 @@
 //! nearly used. The region's leader then runs GC on these keys at each new safe point, and each replica compacts them
 //! after their deletes.
 
-use types::{KeyRange, RegionDescriptor, RegionId};
+use types::{KeyRange, RegionDescriptor, RegionId, StoreId};
 
 use super::StoreHandle;
 
@@ -30,5 +30,10 @@ impl StoreHandle {
             return Some(range.clone());
         }
         self.parts.near_quotas.part_of(range, self.now())
+    }
+
+    /// Whether the disk of a store is full: of this store, or of one with which it shares a region.
+    pub fn is_disk_full_at(&self, store: StoreId) -> bool {
+        if store == self.ident().store { self.disk().is_full } else { self.parts.disk.accounts().is_full_at(store) }
     }
 }
