@@ -16,8 +16,9 @@ struct Content {
     bytes: Vec<u8>,
     /// How many of them a sync has made durable.
     synced: usize,
-    /// Whether the state engine has linked them, and counts them among its tables.
-    is_table: bool,
+    /// Whether they take no space here: the state engine counts them among its tables, or a crash has undone their
+    /// removal.
+    is_uncounted: bool,
 }
 
 /// Contents, and the names that point to them now and after a crash.
@@ -55,7 +56,7 @@ impl Files {
     /// Makes or replaces a file, durable at once.
     pub(super) fn write(&mut self, path: &Path, bytes: Bytes, space: &Space) -> Result<()> {
         space.check(FaultPoint::FileFinish, bytes.len() as u64)?;
-        let content = self.add(Content { synced: bytes.len(), bytes: bytes.into(), is_table: false });
+        let content = self.add(Content { synced: bytes.len(), bytes: bytes.into(), is_uncounted: false });
         self.names.insert(path.to_owned(), content);
         self.durable_names.insert(path.to_owned(), content);
         self.settle(space);
@@ -107,7 +108,7 @@ impl Files {
 
     /// The state engine takes a file's bytes over by a link, so they take no space of their own from now on.
     pub(super) fn share_with_tables(&mut self, path: &Path, space: &Space) -> Result<()> {
-        self.content_mut(path, FaultPoint::Ingest)?.is_table = true;
+        self.content_mut(path, FaultPoint::Ingest)?.is_uncounted = true;
         self.settle(space);
         Ok(())
     }
@@ -137,6 +138,12 @@ impl Files {
     /// Falls back to what is durable. A kind crash (`torn`) leaves more: names as they were, and half of what each
     /// file has behind its last sync.
     pub(super) fn crash(&mut self, torn: bool, space: &Space) {
+        // A real file system gives a file's space to others only when its removal is durable. Here that space was free
+        // at once, so a file that comes back must not take it again.
+        let named: BTreeSet<u64> = self.names.values().copied().collect();
+        for (number, content) in &mut self.contents {
+            content.is_uncounted |= !named.contains(number);
+        }
         if !torn {
             self.names.clone_from(&self.durable_names);
         }
@@ -173,7 +180,7 @@ impl Files {
         let named: BTreeSet<u64> = self.names.values().chain(self.durable_names.values()).copied().collect();
         self.contents.retain(|number, _| named.contains(number));
         let seen: BTreeSet<u64> = self.names.values().copied().collect();
-        let own = seen.iter().map(|number| &self.contents[number]).filter(|content| !content.is_table);
+        let own = seen.iter().map(|number| &self.contents[number]).filter(|content| !content.is_uncounted);
         let bytes = own.map(|content| content.bytes.len() as u64).sum();
         space.files.store(bytes, Ordering::Release);
     }

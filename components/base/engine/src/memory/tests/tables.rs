@@ -159,3 +159,16 @@ fn the_log_needs_space_for_its_table_beside_its_wal() {
     let error = try_append(&log, 2, 3, Durability::Synced).unwrap_err();
     assert!(matches!(error, EngineError::DiskFull { engine: "log", operation: "flush", .. }), "{error}");
 }
+
+#[test]
+fn a_removed_file_that_a_crash_brings_back_takes_no_space_again() {
+    let (disk, _log, _state) = open_with_tables();
+    let folder = disk.open_folder(Path::new("files"));
+    folder.append("file", 0, &[0; 1000]).unwrap();
+    folder.sync("file").and_then(|()| folder.sync_names()).unwrap();
+    folder.remove("file").unwrap();
+    let before = disk.used_bytes();
+    disk.crash_at(CrashPoint::OLDEST);
+    assert_eq!(disk.open_folder(Path::new("files")).size("file").unwrap(), Some(1000));
+    assert_eq!(disk.used_bytes(), before);
+}
