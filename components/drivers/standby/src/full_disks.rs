@@ -9,23 +9,28 @@
 //! fits the standby's remaining space even after millions of deletes. In the order of keys, a put and its later delete
 //! arrive together, so the backlog fits the memory even after gigabytes of puts. If one order fails, the replicator
 //! drops the backlog, and reads from the checkpoint again in the other order.
+//!
+//! Space may return slowly, for example while regions move to an added server. So the replicator does not try the whole
+//! backlog then: a large transaction that some region refuses leaves its garbage in all other regions. It tries only the
+//! first set, and then goes on with small sets in the order of commits, until it has caught up.
 
 use std::time::Duration;
 
 use futures::future::ready;
 use txn::watch::Order;
-use types::{Growth, Timestamp, planted};
+use types::{Growth, Instant, Timestamp, planted};
 
 use crate::backlog::Backlog;
 use crate::form::Form;
 use crate::run::{Goal, READ_AGAIN_PAUSE, Run};
+use crate::sets::Set;
 use crate::site::{Error, Result, is_taken};
 
 /// The least time between two writes that free nothing, such as those of the primary's keep-alives. Each one leaves old
 /// versions on the full disks. This is also how often the replicator looks whether the disks have space again.
 const IDLE_PERIOD: Duration = Duration::from_millis(500);
-/// The longest pause between two tries of a backlog that grows. Such a try is costly, and is made only if the region of
-/// the replication record has space. But the keys of the backlog may lie on other stores.
+/// The longest pause between two tries of a set that grows. Such a try leaves garbage, and is made only if the region
+/// of the replication record has space. But the keys of the set may lie on other stores.
 const LONGEST_TRY_PAUSE: Duration = Duration::from_secs(30);
 
 const GROWS: &str = "the disks of this standby are full, and the primary has added data since the checkpoint: delete \
@@ -35,7 +40,7 @@ const TOO_LARGE: &str = "the disks of this standby are full, and the changes sin
 
 /// Why one reading of the changes has ended.
 enum End {
-    /// The standby takes all writes again, or the goal is reached.
+    /// The standby has taken a set that grows, or the goal is reached.
     Done,
     /// A backlog in the order of keys is written. That order scans all keys for each set, so it does not stay.
     Written,
@@ -43,15 +48,37 @@ enum End {
     TooLarge,
 }
 
+/// The tries that show whether the standby takes sets that grow again.
+struct Trial {
+    /// The first whole set after the checkpoint, once it has been read in the order of commits.
+    first_set: Option<Set>,
+    next_at: Instant,
+    pause: Duration,
+}
+
 impl Run<'_> {
-    /// Follows the primary until the standby takes all writes again, or until `goal` is reached.
+    /// Follows the primary until the standby has caught up with sets that grow, or until `goal` is reached.
     ///
     /// # Errors
     /// `Full` only with a goal, because a person then waits. Without one, this call waits for deletes or for space.
     pub(crate) async fn follow_on_full_disks(&self, goal: Option<Goal<'_>>) -> Result<()> {
-        let mut order = Order::Commit;
         loop {
-            order = match self.fold(order, goal).await? {
+            self.fold_until_there_is_space(goal).await?;
+            // The order of keys would be cheaper. But it leaves the standby torn, and a torn standby keeps its garbage.
+            let present = self.primary.client.timestamp().await?;
+            let is_enough = || self.has_reached(present) || goal.is_some_and(|is_reached| is_reached());
+            if is_enough() || is_taken(self.stream(self.read_from_checkpoint(Order::Commit).await?, &is_enough).await)?
+            {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn fold_until_there_is_space(&self, goal: Option<Goal<'_>>) -> Result<()> {
+        let mut order = Order::Commit;
+        let mut trial = Trial { first_set: None, next_at: self.owner.site.client.host().now(), pause: IDLE_PERIOD };
+        loop {
+            order = match self.fold(order, &mut trial, goal).await? {
                 End::Done => return Ok(()),
                 End::Written => Order::Commit,
                 End::TooLarge if goal.is_some() => return Err(Error::Full(TOO_LARGE.to_owned())),
@@ -64,7 +91,7 @@ impl Run<'_> {
                     }
                     match order {
                         Order::Commit => Order::Key,
-                        // Disks with space can take changes of any size, in several transactions.
+                        // Disks with space can take a transaction of any size, in several parts.
                         _ if self.has_room_for(Growth::Grows).await? => return Ok(()),
                         _ => Order::Commit,
                     }
@@ -74,7 +101,7 @@ impl Run<'_> {
     }
 
     /// Reads the changes from the checkpoint on in one order, and writes the backlog whenever the standby takes it.
-    async fn fold(&self, order: Order, goal: Option<Goal<'_>>) -> Result<End> {
+    async fn fold(&self, order: Order, trial: &mut Trial, goal: Option<Goal<'_>>) -> Result<End> {
         let standby = &self.owner.site.client;
         let host = standby.host();
         // A command waits for no deletes that have yet to happen.
@@ -82,23 +109,18 @@ impl Run<'_> {
         let mut sets = self.read_from_checkpoint(order).await?;
         let mut backlog = Backlog::new(Form::new(&self.primary.client));
         let mut next_write = host.now();
-        let mut next_try = host.now();
-        let mut try_pause = IDLE_PERIOD;
         while !goal.is_some_and(|is_reached| is_reached()) {
             backlog.add(sets.next(ready(())).await?, standby).await?;
             if backlog.memory() > self.standby.options.part_bytes {
                 return Ok(End::TooLarge);
             }
-            let Some(at) = backlog.whole_at() else { continue };
-            if host.now() >= next_try {
-                if self.has_room_for(Growth::Grows).await? {
-                    if is_taken(self.apply(backlog.to_set(), Growth::Grows).await)? {
-                        return Ok(End::Done);
-                    }
-                    try_pause = LONGEST_TRY_PAUSE.min(2 * try_pause);
-                }
-                next_try = host.now() + try_pause;
+            if order == Order::Commit && backlog.whole_at().is_some() {
+                trial.first_set.get_or_insert_with(|| backlog.to_set());
             }
+            if self.takes_first_set(trial).await? {
+                return Ok(End::Done);
+            }
+            let Some(at) = backlog.whole_at() else { continue };
             if !backlog.adds_no_data() {
                 if at >= patience {
                     return Err(Error::Full(GROWS.to_owned()));
@@ -111,7 +133,9 @@ impl Run<'_> {
             } else if backlog.frees_space() || order == Order::Key || host.now() >= next_write {
                 if !is_taken(self.apply(backlog.to_set(), Growth::Frees).await)? {
                     return Ok(End::TooLarge);
-                } else if order == Order::Key {
+                }
+                trial.first_set = None;
+                if order == Order::Key {
                     return Ok(End::Written);
                 }
                 backlog.clear();
@@ -119,6 +143,20 @@ impl Run<'_> {
             }
         }
         Ok(End::Done)
+    }
+
+    /// Tries the first set as one that grows, if a try is due. Returns whether the standby has taken it.
+    async fn takes_first_set(&self, trial: &mut Trial) -> Result<bool> {
+        let host = self.owner.site.client.host();
+        let Some(set) = trial.first_set.as_ref().filter(|_| host.now() >= trial.next_at) else { return Ok(false) };
+        if self.has_room_for(Growth::Grows).await? {
+            if is_taken(self.apply(set.clone(), Growth::Grows).await)? {
+                return Ok(true);
+            }
+            trial.pause = LONGEST_TRY_PAUSE.min(2 * trial.pause);
+        }
+        trial.next_at = host.now() + trial.pause;
+        Ok(false)
     }
 
     /// Returns whether the standby takes a small write of this class. The write changes nothing.

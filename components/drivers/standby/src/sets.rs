@@ -31,6 +31,7 @@ pub(crate) const DESTROYS: &str = "range deletes at the primary leave no trace, 
     set txn.range-deletes = \"versions\" at all its stores, and run `raftyard ctl standby create ADDRESS --replace`";
 
 /// The changes for one transaction at the standby.
+#[derive(Clone)]
 pub(crate) struct Set {
     pub(crate) writes: Vec<Write>,
     /// No write is newer than this timestamp of the primary.
