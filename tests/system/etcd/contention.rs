@@ -144,9 +144,8 @@ fn a_full_disk_takes_renewals_and_deletes_beside_refused_puts() {
         let lease = grant(&port, 600).await;
         port.put("doomed", "").await;
         // A delete writes its key again, so the deletes of all these keys need more space than the disk will have.
-        // With many more keys, the backlog of their compactions would need the rest of this small reserve.
         let long_key = |number: u64| [format!("long/{number:03}/").into_bytes(), noise(number, 7000)].concat();
-        for number in 0..200 {
+        for number in 0..400 {
             served(&port, "kv/put", json!({ "key": base64(long_key(number)) })).await;
         }
         let put = async || port.call("kv/put", json!({ "key": base64("more") })).await;

@@ -4,8 +4,16 @@
 //! more are only for the ends of work. With 180 MB free, and a backlog of compactions of 20 MB, deletes may book 85 MB,
 //! and commits 110 MB.
 
+use std::time::Duration;
+
 use engine::{DiskUsage, Reserve};
 use lease::Room;
+use types::Instant;
+
+/// For so long, writes wait for a backlog that has taken all their room. A disk that has just become full needs a few
+/// seconds to flush, to cut its logs, and to compact them. A backlog that stays longer may never end, because the
+/// engines count the levels that a compaction would rewrite.
+const BACKLOG_PATIENCE: Duration = Duration::from_secs(10);
 
 /// An account is idle while less than one in so many bytes of the reserve is booked.
 const IDLE_SHARE: u64 = 64;
@@ -29,8 +37,26 @@ pub(super) struct Measurement {
     pub(super) usage: DiskUsage,
 }
 
+/// Computes the room from one measurement after the other.
+#[derive(Debug, Default)]
+pub(super) struct Rooms {
+    /// Since when the backlog alone has left no room for writes.
+    crowded_since: Option<Instant>,
+}
+
+impl Rooms {
+    pub(super) fn next(&mut self, measured: Measurement, reserve: Reserve, now: Instant) -> Room {
+        let room = measured.room(reserve);
+        let is_crowded = room.largest == 0 && Measurement { backlog: 0, ..measured }.room(reserve).largest > 0;
+        self.crowded_since = is_crowded.then(|| self.crowded_since.unwrap_or(now));
+        // The account is not idle while a wait may bring more room.
+        let may_pass = self.crowded_since.is_some_and(|since| now.since(since) < BACKLOG_PATIENCE);
+        if may_pass { Room { idle_below: 0, ..room } } else { room }
+    }
+}
+
 impl Measurement {
-    pub(super) fn room(&self, reserve: Reserve) -> Room {
+    fn room(&self, reserve: Reserve) -> Room {
         let Self { capacity, usable, backlog, locks, usage } = *self;
         // On a small disk, one commit can be larger than the usual part.
         let only_for_ends = reserve.for_ends(capacity).max(locks * COMMIT_BYTES_PER_LOCK_BYTE);
@@ -73,6 +99,19 @@ mod tests {
     fn the_room_leaves_the_whole_backlog_free() {
         assert_eq!(room(180, 20, 0), [85, 110, 110]);
         assert_eq!([110, 150].map(|backlog| room(180, backlog, 0)), [[0, 20, 0], [0, 0, 0]]);
+    }
+
+    #[test]
+    fn writes_wait_only_for_a_new_backlog() {
+        let mut rooms = Rooms::default();
+        let mut is_idle = |seconds, backlog, usage| {
+            let measured = Measurement { capacity: 2_000, usable: 130, backlog, locks: 0, usage };
+            rooms.next(measured, Reserve::default(), Instant::ORIGIN + Duration::from_secs(seconds)).idle_below > 0
+        };
+        assert_eq!([1, 10, 11].map(|seconds| is_idle(seconds, 110, DiskUsage::Full)), [false, false, true]);
+        assert!(is_idle(12, 20, DiskUsage::Full));
+        assert!(!is_idle(13, 110, DiskUsage::Full), "this backlog is new");
+        assert!(is_idle(14, 110, DiskUsage::Spent), "no wait helps a spent disk");
     }
 
     #[test]

@@ -13,7 +13,7 @@ use slog::{Logger, info, warn};
 use types::{ColumnFamily, KeyRange, limits};
 
 use super::garbage::GarbageWatch;
-use super::room::{self, Measurement};
+use super::room::{self, Measurement, Rooms};
 use crate::env::Env;
 use crate::liveness::Liveness;
 
@@ -69,6 +69,7 @@ pub(crate) struct DiskWatch {
 #[derive(Default)]
 struct Last {
     status: DiskStatus,
+    rooms: Rooms,
     /// Whether the disk could not hold a reserve although it had free space: it is not asked again.
     has_no_reserve: bool,
 }
@@ -102,7 +103,8 @@ impl DiskWatch {
         }
     }
 
-    fn found(&self) -> DiskUsage {
+    /// What the last check has found, also if the store refuses no growth.
+    pub(crate) fn found(&self) -> DiskUsage {
         USAGES[usize::from(self.found.load(Ordering::Acquire))]
     }
 
@@ -195,7 +197,7 @@ impl DiskWatch {
         let usable = free.saturating_sub(real).min(available);
         let (room, gc_bytes) = match config.refuses_growth && kept_back > 0 {
             true => (
-                Measurement { capacity, usable, backlog, locks, usage }.room(reserve),
+                last.rooms.next(Measurement { capacity, usable, backlog, locks, usage }, reserve, self.env.clock.now()),
                 reserve.for_ends(capacity).min(available) / GC_BATCH_SHARE,
             ),
             false => (Room::ENDLESS, u64::MAX),
