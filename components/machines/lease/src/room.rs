@@ -47,15 +47,20 @@ impl Room {
     pub const ENDLESS: Self =
         Self { for_writes: u64::MAX, for_ends: u64::MAX, idle_below: u64::MAX, largest: u64::MAX, is_full: false };
 
+    /// Whether a write fits beside the open bookings.
+    fn fits(&self, booked: u64, growth: Growth, bytes: u64) -> bool {
+        let room = if growth == Growth::Ends { self.for_ends } else { self.for_writes };
+        booked.saturating_add(cost_of(bytes)) <= room
+    }
+
     fn check(&self, booked: u64, growth: Growth, bytes: u64) -> Result<(), Shortage> {
         let booked = if planted!("no-sum-of-bookings") { 0 } else { booked };
-        let is_end = growth == Growth::Ends || planted!("frees-take-last-eighth");
-        let cost = cost_of(bytes);
-        if booked.saturating_add(cost) <= if is_end { self.for_ends } else { self.for_writes } {
+        let growth = if planted!("frees-take-last-eighth") { Growth::Ends } else { growth };
+        if self.fits(booked, growth, bytes) {
             Ok(())
         } else if booked >= self.idle_below {
             Err(Shortage::Passing)
-        } else if is_end || cost <= self.largest {
+        } else if growth == Growth::Ends || cost_of(bytes) <= self.largest {
             Ok(())
         } else {
             Err(Shortage::Lasting)
@@ -259,9 +264,7 @@ impl LockedAccounts<'_> {
 
     /// Whether entries fit the own room, without the exception for an idle account.
     pub fn has_left(&self, growth: Growth, bytes: u64) -> bool {
-        let Room { for_writes, for_ends, .. } = self.state.room();
-        let room = if growth == Growth::Ends { for_ends } else { for_writes };
-        self.accounts.booked.load(Ordering::Relaxed) + cost_of(bytes) <= room
+        self.state.room().fits(self.accounts.booked.load(Ordering::Relaxed), growth, bytes)
     }
 
     /// Books a write on the own disk.

@@ -61,7 +61,7 @@ impl StoreParts {
         let watermark = Arc::new(Watermark::new(env.config.max_deferred_deletions));
         let instances = Arc::new(Instances::new(env.engines.log.instances()?));
         let snapshots = Arc::new(Snapshots::new(&env, &router, &repair, &expiry, &disk, next_snapshot));
-        let reads = Arc::new(Reads::new(&env, &regions, &router, &repair, &expiry, &watermark));
+        let reads = Arc::new(Reads::new(&env, &regions, &router, &repair, &expiry, &watermark, &disk));
         let passes = Passes::new(&env, &regions, &router, &expiry, &reads);
         let layers = Layers::new(&env, &regions, &router, &reads);
         let notices = Notices::new(&env, &regions, &liveness, &reads);

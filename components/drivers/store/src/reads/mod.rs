@@ -55,7 +55,7 @@ use self::pairs::AnswerBudget;
 use self::query::{AnswerResponder, Pair, ReadRequest, Scan};
 use self::scanner::Slice;
 use self::worker::{Granted, Meter, PendingRead, Unfinished};
-use crate::disk::Watermark;
+use crate::disk::{DiskWatch, Watermark};
 use crate::env::{Env, catch};
 use crate::error::StoreError;
 use crate::expiry::Expiry;
@@ -104,6 +104,7 @@ pub(crate) struct Reads {
     repair: Arc<Repair>,
     expiry: Arc<Expiry>,
     watermark: Arc<Watermark>,
+    disk: Arc<DiskWatch>,
     /// A read in a mailbox holds the queues alone, so it does not keep the store open.
     queues: Arc<Queues>,
     detours: Detours,
@@ -118,6 +119,7 @@ impl Reads {
         repair: &Arc<Repair>,
         expiry: &Arc<Expiry>,
         watermark: &Arc<Watermark>,
+        disk: &Arc<DiskWatch>,
     ) -> Self {
         let metrics = |queue| QueueMetrics {
             length: env.metrics.queue_length[queue].clone(),
@@ -136,6 +138,7 @@ impl Reads {
             repair: Arc::clone(repair),
             expiry: Arc::clone(expiry),
             watermark: Arc::clone(watermark),
+            disk: Arc::clone(disk),
             queues: Arc::new(Queues { quick, long, meter }),
             detours: Detours::default(),
             exports: Exports::default(),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use engine::{RegionSnapshot, ends};
+use engine::{DiskUsage, RegionSnapshot, ends};
 use layer::ReadError;
 use layer::slow::{Phase, Phases};
 use observe::StoreMetrics;
@@ -178,7 +178,7 @@ impl PendingRead {
         // On a full disk, deletes wait for room. Many readers would fill that queue with the same keys, so they leave
         // them to the region's pass. A get costs no more than a client's delete of its key (D18).
         let is_one_key = self.expiries == 0 && due.len() == 1;
-        if self.expiries >= MAX_EXPIRIES || !is_one_key && reads.env.metrics.disk_full.get() > 0 {
+        if self.expiries >= MAX_EXPIRIES || !is_one_key && reads.disk.found() != DiskUsage::Ample {
             return self.refuse_as_busy(reads.meter(), "the read has met many expired keys, which are being deleted");
         }
         self.expiries += 1;
