@@ -11,7 +11,6 @@ use super::clients::{Clients, PREFIXES};
 use super::clock::Clock;
 use super::faults::Striker;
 use super::judge::{Failure, Judge, Oracle};
-use super::known_failures;
 use super::operator::{self, Operator};
 use super::plan::{Feature, Plan};
 use super::probe::{Probe, Sight};
@@ -32,19 +31,10 @@ const MAX_GAP_SECONDS: u64 = 90;
 pub struct Outcome {
     /// The oracle and the family of the failure, if the drill has failed.
     pub failure: Option<String>,
-    /// The cause, if the failure is on the list of known failures.
-    pub known_cause: Option<String>,
     /// The kinds of problems that health has shown.
     pub kinds: BTreeSet<String>,
     /// The remedies that the operator has followed.
     pub acts: BTreeSet<String>,
-}
-
-impl Outcome {
-    /// Whether the drill has passed, or has failed for a known cause.
-    pub fn is_accepted(&self) -> bool {
-        self.failure.is_none() || self.known_cause.is_some()
-    }
 }
 
 struct Drill<'a> {
@@ -78,12 +68,9 @@ pub async fn play(plan: &Plan, network: Namespaces, speed: u32) -> Outcome {
     work.abort();
     if let Err(failure) = drill.check_logs().and(verdict) {
         drill.site.clock.tell(format_args!("FAILED {failure}\n{}", failure.details));
-        drill.outcome.known_cause = known_failures::cause(plan, &failure, &drill.site).map(str::to_owned);
         drill.outcome.failure = Some(failure.to_string());
-        if drill.outcome.known_cause.is_none() {
-            drill.site.dir.disable_cleanup(true);
-            println!("the servers' logs are left in {}", drill.site.dir.path().display());
-        }
+        drill.site.dir.disable_cleanup(true);
+        println!("the servers' logs are left in {}", drill.site.dir.path().display());
     }
     drill.outcome
 }

@@ -16,7 +16,6 @@ mod disk;
 mod drill;
 mod faults;
 mod judge;
-mod known_failures;
 mod machine;
 mod operator;
 mod plan;
@@ -95,7 +94,7 @@ fn on_request() {
     let Ok(line) = env::var("DRILL_PLAN") else { return play_series() };
     let outcome = play(&line, number("DRILL_SPEED").unwrap_or(SPEED)).expect("the drills need root, `ip` and `mount`");
     println!("{}{}", series::OUTCOME, serde_json::to_string(&outcome).unwrap());
-    assert!(outcome.is_accepted(), "{}", outcome.failure.unwrap());
+    assert_eq!(outcome.failure, None);
 }
 
 fn play_series() {

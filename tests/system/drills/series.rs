@@ -19,7 +19,7 @@ const ONE_DRILL: &str = "drills::on_request";
 /// That test prints its outcome as JSON behind these words.
 pub const OUTCOME: &str = "outcome: ";
 
-/// Returns whether all drills have passed, but for known failures. Each drill's story goes to a file in `stories`.
+/// Returns whether all drills have passed. Each drill's story goes to a file in `stories`.
 pub async fn play(plans: impl Iterator<Item = Plan>, jobs: usize, stories: &Path) -> bool {
     fs::create_dir_all(stories).unwrap();
     let start = |plan: Plan| {
@@ -29,7 +29,7 @@ pub async fn play(plans: impl Iterator<Item = Plan>, jobs: usize, stories: &Path
     let outcomes: Vec<(Outcome, Plan)> = stream::iter(plans).map(start).buffer_unordered(jobs).collect().await;
     print_summary(&outcomes);
     println!("the story of each drill is in {}", stories.display());
-    outcomes.iter().all(|(outcome, _)| outcome.is_accepted())
+    outcomes.iter().all(|(outcome, _)| outcome.failure.is_none())
 }
 
 fn play_in_child(plan: &Plan, story: &Path) -> Outcome {
@@ -49,13 +49,7 @@ fn play_in_child(plan: &Plan, story: &Path) -> Outcome {
 }
 
 fn verdict(outcome: &Outcome) -> Option<String> {
-    let failure = outcome.failure.as_ref()?;
-    Some(
-        outcome
-            .known_cause
-            .as_ref()
-            .map_or_else(|| format!("FAILED {failure}"), |cause| format!("known failure: {cause}")),
-    )
+    outcome.failure.as_ref().map(|failure| format!("FAILED {failure}"))
 }
 
 fn print_summary(outcomes: &[(Outcome, Plan)]) {
