@@ -369,6 +369,8 @@ scenes! {
     the_clocks_of_the_others_come_late: 1;
     // A pass or a read deletes expired keys at full speed on a full disk (D18).
     keys_expire_on_spent_disks: 1;
+    // Reads fail on a full disk while keys expire (D18).
+    a_read_expires_keys_on_full_disks: 1;
     // A hosted coordinator confirms its leadership only for timestamps (C5).
     a_deposed_coordinator_is_asked: 1;
     // A lease confirms a coordinator that has loaded its records in an earlier term (C5).

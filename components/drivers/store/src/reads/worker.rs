@@ -175,20 +175,24 @@ impl PendingRead {
 
     /// Has due keys deleted, and then reads again under the same grant: the data only get newer (X3).
     fn expire(mut self, reads: &Reads, query: Query, grant: ReadGrant, due: &mut DueKeys) {
-        // On a full disk, deletes wait for room. Many readers would fill that queue with the same keys, so they leave
-        // them to the region's pass. A get costs no more than a client's delete of its key (D18).
-        let is_one_key = self.expiries == 0 && due.len() == 1;
-        if self.expiries >= MAX_EXPIRIES || !is_one_key && reads.disk.found() != DiskUsage::Ample {
+        // On a full disk, deletes wait for room. Many readers would fill that queue with the same keys, so they take
+        // turns. A get costs no more than a client's delete of its key (D18).
+        let needs_turn = reads.disk.found() != DiskUsage::Ample && (self.expiries > 0 || due.len() > 1);
+        let turn = needs_turn.then(|| reads.regions.flows().open(self.header.region_id));
+        if self.expiries >= MAX_EXPIRIES || turn.as_ref().is_some_and(|counters| !counters.ends.take_turn()) {
             return self.refuse_as_busy(reads.meter(), "the read has met many expired keys, which are being deleted");
         }
         self.expiries += 1;
         self.expiry_ms = due.now_ms;
         let header = self.header;
         let queues = Arc::clone(&reads.queues);
-        let go_on = move |result: WriteResult| match result {
-            Ok(_) => Granted { pending: self, query, grant }.queue(&queues),
-            Err(RequestError::Undetermined { reason }) => self.refuse_as_busy(&queues.meter, reason),
-            Err(error) => self.refuse(&queues.meter, error),
+        let go_on = move |result: WriteResult| {
+            turn.iter().for_each(|counters| counters.ends.end_turn());
+            match result {
+                Ok(_) => Granted { pending: self, query, grant }.queue(&queues),
+                Err(RequestError::Undetermined { reason }) => self.refuse_as_busy(&queues.meter, reason),
+                Err(error) => self.refuse(&queues.meter, error),
+            }
         };
         due.propose(&reads.router, header, Responder::new(go_on));
     }

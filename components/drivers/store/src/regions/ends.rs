@@ -1,6 +1,6 @@
 //! A lower bound of the ends of a region's keys, and the state of the pass that raises it (X6).
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -12,6 +12,8 @@ pub(crate) struct EndBound {
     /// Changes only under the lock.
     earliest_ms: AtomicU64,
     pass: Mutex<Pass>,
+    /// Whether a read has the turn to delete several due keys.
+    is_turn_taken: AtomicBool,
 }
 
 #[derive(Default)]
@@ -38,6 +40,15 @@ impl EndBound {
     /// The region has got keys that apply has not written.
     pub(crate) fn forget(&self) {
         self.lower(0);
+    }
+
+    /// Takes the turn to delete several due keys, unless another read has it.
+    pub(crate) fn take_turn(&self) -> bool {
+        !self.is_turn_taken.swap(true, Ordering::AcqRel)
+    }
+
+    pub(crate) fn end_turn(&self) {
+        self.is_turn_taken.store(false, Ordering::Release);
     }
 
     /// Notes whether the store owes the region a pass. Returns for how long it does.

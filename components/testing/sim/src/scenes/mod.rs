@@ -200,6 +200,7 @@ pub const SCENES: &[Scene] = &[
     Scene { kind: ClusterKind::Raw, ..scene!(expiry::a_swap_fails_on_a_due_key) },
     Scene { kind: ClusterKind::Raw, ..scene!(expiry::the_clocks_of_the_others_come_late) },
     Scene { kind: ClusterKind::Raw, ..scene!(expiry::keys_expire_on_spent_disks) },
+    Scene { kind: ClusterKind::Raw, ..scene!(expiry::a_read_expires_keys_on_full_disks) },
     scene!(feeds::a_watch_meets_a_secondary),
     scene!(feeds::a_watch_passes_locks_without_data),
     scene!(feeds::a_watch_waits_for_a_lock),
