@@ -525,6 +525,8 @@ scenes! {
     deletes_wait_in_large_memtables: 0;
     // Regions that cannot be sent are split without end (D18).
     a_server_joins_spent_disks: 0;
+    // The compaction of an installed snapshot does not fit (D18).
+    a_disk_fills_under_a_snapshot: 0;
     // No snapshot fits a full disk, so new servers get no region (D18).
     servers_join_full_disks: 0;
     // One story. `make sim-space` plays many.

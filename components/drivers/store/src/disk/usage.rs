@@ -8,8 +8,10 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
 use engine::{Disk, DiskSpace, DiskUsage};
 use lease::{Accounts, BOOKED_PER_BYTE, Room};
+use observe::metrics::SnapshotPhase;
 use parking_lot::Mutex;
 use slog::{Logger, info, warn};
+use snapshot::Transfers;
 use types::{ColumnFamily, KeyRange, limits};
 
 use super::garbage::GarbageWatch;
@@ -64,6 +66,8 @@ pub(crate) struct DiskWatch {
     log_share: AtomicU64,
     last: Mutex<Last>,
     pub(crate) garbage: GarbageWatch,
+    /// The store's snapshots in flight.
+    pub(crate) transfers: Transfers,
 }
 
 #[derive(Default)]
@@ -88,6 +92,7 @@ impl DiskWatch {
         let allowance = AtomicU64::new(0);
         let free = AtomicU64::new(u64::MAX);
         let log_share = AtomicU64::new(u64::MAX);
+        let transfers = Transfers::new(env.config.snapshots.limits, env.metrics.snapshots.clone());
         let env = Arc::clone(env);
         let liveness = Arc::clone(liveness);
         Self {
@@ -100,6 +105,7 @@ impl DiskWatch {
             log_share,
             last: Mutex::default(),
             garbage: GarbageWatch::default(),
+            transfers,
         }
     }
 
@@ -183,6 +189,7 @@ impl DiskWatch {
             self.accounts().set_room(Room::ENDLESS, 0);
             return self.enter(DiskUsage::Ample, last.status, 0);
         };
+        let available = available.saturating_sub(self.bytes_yet_to_come());
         // A compaction that has begun cannot be held back, so new data must leave its space free.
         let backlog = engines.log.compaction_bytes().saturating_add(engines.state.compaction_bytes());
         let real = reserve.real(capacity);
@@ -226,6 +233,12 @@ impl DiskWatch {
         }
     }
 
+    /// What the incoming snapshots have not written yet. Puts must leave this space free.
+    fn bytes_yet_to_come(&self) -> u64 {
+        let receptions = self.transfers.list().into_iter().filter(|transfer| transfer.phase == SnapshotPhase::Receive);
+        receptions.map(|transfer| transfer.bytes_total.saturating_sub(transfer.bytes_done)).sum()
+    }
+
     fn enter(&self, usage: DiskUsage, status: DiskStatus, backlog: u64) {
         let Env { metrics, logger, .. } = &*self.env;
         metrics.disk_full.set(i64::from(usage != DiskUsage::Ample));
@@ -251,24 +264,16 @@ impl DiskWatch {
         self.env.config.reserve.of(self.status().capacity)
     }
 
-    /// How many bytes an incoming snapshot may have, if so many bytes of other snapshots are yet to come. It makes the
-    /// data grow, so it takes nothing of the reserve.
-    pub(crate) fn for_incoming(&self, coming: u64, replaces_data: bool) -> u64 {
+    /// How many bytes a further incoming snapshot may have. It makes the data grow, so it takes nothing of the reserve.
+    /// It needs its size twice: if it lies over old data or tombstones, a compaction rewrites it as a whole.
+    pub(crate) fn for_incoming(&self) -> u64 {
         let status = self.status();
-        if status.capacity == 0 {
-            return u64::MAX;
-        }
-        let left = status.available.saturating_sub(coming);
-        if !replaces_data {
-            return left;
-        }
-        // A compaction rewrites a snapshot that lies over old data, and frees nothing before its end.
-        left.min(left.saturating_add(self.env.config.reserve.for_compactions(status.capacity)) / 2)
+        if status.capacity == 0 { u64::MAX } else { status.available / 2 }
     }
 
-    /// How many bytes all outgoing snapshots may have together, if so many bytes of them are on the disk now. They move
-    /// regions away from a full disk, so they may take a part of the reserve.
-    pub(crate) fn for_outgoing(&self, written: u64) -> u64 {
+    /// How many bytes passing files may have together, if so many bytes of them are on the disk now. They may take a
+    /// part of the reserve. Such files are the outgoing snapshots, and the output of an incoming snapshot's compaction.
+    pub(crate) fn for_passing_files(&self, written: u64) -> u64 {
         self.refresh();
         // Without a reserve the room has no end, but the disk has one.
         let available = self.env.engines.disk.space().map_or(u64::MAX, |space| space.available);

@@ -65,8 +65,7 @@ impl Lifecycle {
             index: metadata.index.into(),
             term: metadata.term.into(),
         };
-        let replaces_data = self.regions.table().get(message.region).is_some();
-        self.snapshots.begin_reception(from_store, announced, manifest, replaces_data)
+        self.snapshots.begin_reception(from_store, announced, manifest)
     }
 
     /// Whether a peer has not applied what its log engine knows to be committed. Its machine would decline every

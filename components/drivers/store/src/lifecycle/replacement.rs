@@ -189,6 +189,7 @@ impl Replacement {
         let claim = context.lifecycle.claims.state(marker.region());
         assert_eq!(claim, (PeerState::Replacing, Some(marker.peer)), "no machine runs while files are ingested (D6)");
         install(context.writer, marker, received)?;
+        context.lifecycle.snapshots.note_installed();
         // After the installation: a tap's owner reads the range anew (W9).
         marker.clear.iter().for_each(|range| context.lifecycle.env.taps.replaced(range));
         // Before the flush fence: the flush fence waits only for rounds that the watermark knows (D4).

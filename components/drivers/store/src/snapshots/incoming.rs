@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use region::{Input, RegionMessage};
-use snapshot::{Announced, Direction, Offer, Received, Reception, Receptions, Refusal, Transfer};
+use slog::warn;
+use snapshot::{Announced, Offer, Received, Reception, Receptions, Refusal, Transfer};
 use types::{Instant, LogIndex, PeerId, RegionId, StoreId};
 
 use super::Snapshots;
@@ -32,12 +33,12 @@ impl Snapshots {
         from_store: StoreId,
         announced: Announced,
         manifest: Bytes,
-        replaces_data: bool,
     ) -> Result<Reception, Refusal> {
-        let coming = self.bytes_in_flight(Direction::Incoming, |it| it.bytes_total.saturating_sub(it.bytes_done));
-        let free_bytes = self.disk.for_incoming(coming, replaces_data);
-        let offer = Offer { announced, from_store, manifest, free_bytes };
-        self.incoming.receptions.offer(&offer, self.env.clock.now()).map_err(|error| error.refusal())
+        let offer = Offer { announced, from_store, manifest, free_bytes: self.disk.for_incoming() };
+        let reception = self.incoming.receptions.offer(&offer, self.env.clock.now());
+        // From now on the snapshot's bytes count as used.
+        self.disk.refresh();
+        reception.map_err(|error| error.refusal())
     }
 
     /// Drops the interrupted receptions that have waited too long for their senders.
@@ -50,6 +51,11 @@ impl Snapshots {
         let region = message.region;
         let from = message.from.id;
         let index = LogIndex(message.raft.get_snapshot().get_metadata().index);
+        if !self.may_install(region, received.manifest().file_bytes()) {
+            warn!(self.env.logger, "a snapshot is dropped, because the disk has no room for its compaction";
+                "region_id" => region.0);
+            return self.discards.discard(Some((received, transfer)));
+        }
         let replaced = self.incoming.arrived.lock().insert((region, from, index), (received, transfer));
         // Its files are removed without the lock.
         drop(replaced);
@@ -57,6 +63,11 @@ impl Snapshots {
         if !self.router.force_send(region, Input::Message(Box::new(message))) {
             self.decline(region, from, index);
         }
+    }
+
+    /// Must follow the installation of a snapshot, whose files may have added much to the backlog of compactions.
+    pub(crate) fn note_installed(&self) {
+        self.disk.refresh();
     }
 
     /// Takes an arrived snapshot out for its peer.

@@ -67,7 +67,7 @@ impl Snapshots {
         next: u64,
     ) -> Self {
         let config = env.config.snapshots;
-        let transfers = Transfers::new(config.limits, env.metrics.snapshots.clone());
+        let transfers = disk.transfers.clone();
         let numbers = SnapshotNumbers::new(next);
         let limiter = || RateLimiter::new(config.bytes_per_second);
         let state = Arc::clone(&env.engines.state);

@@ -1,4 +1,4 @@
-//! The space for the files of outgoing snapshots (D18).
+//! The space for the files of outgoing snapshots, and for the compactions of incoming ones (D18).
 //!
 //! A leader writes a snapshot to its own disk before it sends it. For example, a full disk has room for files of 70 MB,
 //! and a region of 250 MB is to move away. The region is then split into parts of 35 MB, and their snapshots take
@@ -7,7 +7,8 @@
 use std::collections::BTreeMap;
 
 use lease::FileBooking;
-use snapshot::Direction;
+use observe::metrics::SnapshotPhase;
+use snapshot::{Direction, TransferStatus};
 use types::{RegionId, planted};
 
 use super::Snapshots;
@@ -30,7 +31,7 @@ impl Snapshots {
     /// Books the files of a region's snapshot, which will have about so many bytes.
     pub(super) fn book(&self, region: RegionId, bytes: u64) -> Result<FileBooking, NoSpace> {
         let written = self.bytes_in_flight(Direction::Outgoing, |transfer| transfer.bytes_total);
-        let room = self.disk.for_outgoing(written);
+        let room = self.disk.for_passing_files(written);
         if bytes > room {
             return Err(self.ask_for_split(region, bytes, room));
         }
@@ -39,7 +40,17 @@ impl Snapshots {
 
     /// Checks that a snapshot may grow on. Its size was an estimate, and other programs may fill the disk meanwhile.
     pub(super) fn check_space(&self, region: RegionId, estimate: u64) -> Result<(), NoSpace> {
-        if self.disk.for_outgoing(0) > 0 { Ok(()) } else { Err(self.ask_for_split(region, estimate, estimate)) }
+        if self.disk.for_passing_files(0) > 0 { Ok(()) } else { Err(self.ask_for_split(region, estimate, estimate)) }
+    }
+
+    /// Whether the compactions fit that an arrived snapshot of so many bytes may cause, beside those of the other
+    /// arrived ones. They fitted at the offer, but puts may have taken that space since.
+    pub(super) fn may_install(&self, region: RegionId, bytes: u64) -> bool {
+        let of_others = |it: &TransferStatus| match it.phase {
+            SnapshotPhase::Verify | SnapshotPhase::Install if it.region != region => it.bytes_total,
+            _ => 0,
+        };
+        bytes == 0 || bytes + self.bytes_in_flight(Direction::Incoming, of_others) <= self.disk.for_passing_files(0)
     }
 
     /// Has a region of so many bytes split into parts that fit a room. A small region is not split: on a disk without

@@ -292,6 +292,7 @@ pub const SCENES: &[Scene] = &[
     scene!(space::deletes_go_on_under_a_hold scaled),
     scene!(space::deletes_wait_in_large_memtables scaled),
     scene!(space::a_server_joins_spent_disks scaled),
+    scene!(space::a_disk_fills_under_a_snapshot scaled),
     scene!(space::servers_join_full_disks scaled),
     scene!(space::a_full_primary_switches_over scaled),
     scene!(space::a_full_standby_takes_over scaled),

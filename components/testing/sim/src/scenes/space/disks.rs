@@ -6,7 +6,7 @@ use txn::watch::Hold;
 use types::Timestamp;
 
 use super::keys::{Keys, is_disk_full};
-use super::{COPY_TIME, PROMISED_TIME, SECOND};
+use super::{COPY_TIME, JUST_FULL, PROMISED_TIME, SECOND, SETTLING_TIME};
 use crate::scenes::stage::{Played, StagedCluster, require};
 use crate::setup::scale::DISK_BYTES;
 
@@ -109,6 +109,30 @@ pub(in crate::scenes) fn a_server_joins_spent_disks(stage: &mut StagedCluster<'_
         let regions = stage.simulation.world.led().len();
         require(regions < 24, "the splits must end at a floor", regions)
     })
+}
+
+/// A follower's disk becomes full while a snapshot arrives. The snapshot lies over the follower's old data, so a
+/// compaction would rewrite it, and it is larger than the reserve.
+pub(in crate::scenes) fn a_disk_fills_under_a_snapshot(stage: &mut StagedCluster<'_>) -> Played {
+    stage.open_with_keys([DISK_BYTES; 6], LARGE_VALUES, 10)?;
+    stage.lead("a/", 0)?;
+    stage.turn_off(2);
+    stage.run_within(PROMISED_TIME, "more puts", Box::pin(LARGE_VALUES.put(stage.client.clone(), 10..100)))?;
+    stage.pass(SETTLING_TIME)?;
+    stage.turn_on(2)?;
+    stage.until("most of the snapshot has arrived", |simulation| {
+        let transfers = simulation.world.nodes[2].running().map(|running| running.stepper.handle().snapshots());
+        transfers.into_iter().flatten().any(|transfer| transfer.bytes_done > DISK_BYTES / 8)
+    })?;
+    stage.crowd(&[2], JUST_FULL);
+    stage.pass(10 * SECOND)?;
+    stage.simulation.world.nodes[2].disk.set_foreign_bytes(0);
+    stage.turn_off(1);
+    stage.run_within(
+        PROMISED_TIME,
+        "a put that needs the follower",
+        Box::pin(LARGE_VALUES.put(stage.client.clone(), 0..1)),
+    )
 }
 
 /// Three empty servers join three full ones, each of whose regions is larger than the reserve.
