@@ -3,33 +3,41 @@
 use std::sync::Arc;
 
 use engine::{
-    Birth, Family, HardState, IterRange, Lifecycle, LogOp, SnapshotMarker, StateBatch, StateEngine, StateOp, WriterId,
-    meta,
+    Birth, Disk, Family, HardState, IterRange, Lifecycle, LogOp, SnapshotMarker, StateBatch, StateEngine, StateOp,
+    WriterId, meta,
 };
 use snapshot::Received;
-use types::{ColumnFamily, KeyRange, KeySet, PeerId, RegionDescriptor, Round, Term};
+use types::{KeyRange, KeySet, PeerId, RegionDescriptor, Round, Term};
 
 use crate::disk::{flush_fence, read_round};
+use crate::env::Engines;
 use crate::error::StoreError;
+
+/// A cleared range is worth a compaction if less than one in so many bytes of the disk is free.
+const FREE_SHARE: u64 = 3;
 
 /// Writes to S with the lifecycle's own numbers (D3).
 pub(crate) struct StateWriter {
     state: Arc<dyn StateEngine>,
+    disk: Arc<dyn Disk>,
     written: Round,
 }
 
 impl StateWriter {
     /// Continues after the newest batch in the engine.
-    pub(crate) fn open(state: Arc<dyn StateEngine>) -> Result<Self, StoreError> {
-        let written = read_round(&*state, WriterId::Lifecycle)?;
-        Ok(Self { state, written })
+    pub(crate) fn open(engines: &Engines) -> Result<Self, StoreError> {
+        let written = read_round(&*engines.state, WriterId::Lifecycle)?;
+        Ok(Self { state: Arc::clone(&engines.state), disk: Arc::clone(&engines.disk), written })
     }
 
-    /// Writes a batch, and returns its round. A range that may hide blobs is noted for a compaction (D20).
+    /// Writes a batch, and returns its round. A cleared range is noted for a compaction if it may hide blobs (D20), or
+    /// if the disk needs its space: an engine without writes would keep the old files (D18).
     pub(crate) fn write(&mut self, mut batch: StateBatch) -> Result<Round, StoreError> {
         let round = self.written.next();
         batch.set_round(WriterId::Lifecycle, round);
-        if self.state.has_blobs() {
+        let is_short = || self.disk.space().is_some_and(|space| space.available < space.capacity / FREE_SHARE);
+        if batch.ops().iter().any(|op| matches!(op, StateOp::DeleteRange(..))) && (self.state.has_blobs() || is_short())
+        {
             note_cleared(&mut batch, round);
         }
         self.state.write(&batch)?;
@@ -48,11 +56,10 @@ impl StateWriter {
     }
 }
 
-/// Adds a note for each range that a batch deletes from `default`. The notes and the tombstones are durable together
-/// (D2).
+/// Adds a note for each range that a batch deletes. The notes and the tombstones are durable together (D2).
 fn note_cleared(batch: &mut StateBatch, round: Round) {
     let deleted = |op: &StateOp| match op {
-        StateOp::DeleteRange(Family::User(ColumnFamily::Default), range) => Some(range.clone()),
+        StateOp::DeleteRange(Family::User(_), range) => Some(range.clone()),
         _ => None,
     };
     let keys: KeySet = batch.ops().iter().filter_map(deleted).collect();
@@ -155,11 +162,12 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use engine::memory::MemDisk;
+    use types::ColumnFamily;
 
     use super::*;
 
     #[test]
-    fn each_cleared_key_of_default_is_noted_once() {
+    fn each_cleared_key_is_noted_once() {
         let state = MemDisk::default().open_state().unwrap();
         let mut batch = StateBatch::default();
         for (start, end) in [("a", "m"), ("a", "c"), ("x", "")] {
@@ -168,9 +176,25 @@ mod tests {
         batch.delete_range(ColumnFamily::Write, KeyRange::new("p", "q"));
         note_cleared(&mut batch, Round(7));
         state.write(&batch).unwrap();
-        let expected =
-            [KeyRange::new("a", "m"), KeyRange::new("x", "")].map(|range| meta::Cleared { round: Round(7), range });
+        let expected = [KeyRange::new("a", "m"), KeyRange::new("p", "q"), KeyRange::new("x", "")]
+            .map(|range| meta::Cleared { round: Round(7), range });
         assert_eq!(meta::read_cleared(&state).unwrap(), expected);
+    }
+
+    #[test]
+    fn a_cleared_range_is_noted_only_if_the_disk_needs_its_space() {
+        let disk = MemDisk::default();
+        let state = Arc::new(disk.open_state().unwrap());
+        let mut writer = StateWriter { state: state.clone(), disk: Arc::new(disk.clone()), written: Round(0) };
+        disk.set_capacity(1 << 20);
+        let notes = [0, 900 << 10].map(|foreign_bytes| {
+            disk.set_foreign_bytes(foreign_bytes);
+            let mut batch = StateBatch::default();
+            clear(&mut batch, &KeyRange::new("a", "m"));
+            writer.write(batch).unwrap();
+            meta::read_cleared(&*state).unwrap().len()
+        });
+        assert_eq!(notes, [0, 1]);
     }
 
     #[test]

@@ -86,7 +86,7 @@ pub(crate) struct LifecycleWorker {
 
 impl LifecycleWorker {
     pub(crate) fn new(lifecycle: &Arc<Lifecycle>) -> Result<Self, StoreError> {
-        let writer = StateWriter::open(Arc::clone(&lifecycle.env.engines.state))?;
+        let writer = StateWriter::open(&lifecycle.env.engines)?;
         Ok(Self { lifecycle: Arc::clone(lifecycle), writer, operations: VecDeque::new(), fence_at: None })
     }
 

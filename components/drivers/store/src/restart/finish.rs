@@ -27,7 +27,7 @@ pub(crate) struct Finished {
 
 /// Finishes what a crash interrupted.
 pub(crate) fn finish(engines: &Engines, logger: &Logger) -> Result<Finished, StoreError> {
-    let mut writer = StateWriter::open(Arc::clone(&engines.state))?;
+    let mut writer = StateWriter::open(engines)?;
     let gone = meta::read_gone(&*engines.state)?;
     // Snapshots, then removals, then keys without an owner: only the first two steps settle which keys have an owner
     // (D8).

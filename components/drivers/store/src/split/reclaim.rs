@@ -4,8 +4,8 @@
 //! that they hide stay on disk. So each delete plans a check of its region, and the check compacts the region if much
 //! of it is gone. Regions without deletes cost nothing, except for one question to the engine after a start.
 //!
-//! The range of a removed or replaced replica needs no check. Beside blob files it has a note in S, and is always
-//! compacted (D20).
+//! The range of a removed or replaced replica needs no check. Beside blob files, and on a disk with little space,
+//! it has a note in S, and is always compacted (D20).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -87,9 +87,7 @@ impl Reclaimer {
     ) -> Result<Vec<RegionId>, StoreError> {
         self.reclaim_log(now)?;
         let state = &*self.env.engines.state;
-        if state.has_blobs() {
-            self.repair.bear(None, compact_cleared(state, |range| self.disk.compact(range)))?;
-        }
+        self.repair.bear(None, compact_cleared(state, |range| self.disk.compact(range)))?;
         self.find_earlier_deletes(pass)?;
         news.iter().for_each(|region| self.note_traffic(*region, pass));
         self.check(pass)
@@ -198,8 +196,8 @@ impl Reclaimer {
     }
 }
 
-/// Compacts the ranges that the lifecycle has cleared. RocksDB weighs a range tombstone by the pointers that it hides,
-/// and not by their blobs. A range waits while `compact` says that it does not fit the disk.
+/// Compacts the ranges that the lifecycle has cleared and noted. A range waits while `compact` says that it does not
+/// fit the disk.
 fn compact_cleared(state: &dyn StateEngine, compact: impl Fn(&KeyRange) -> engine::Result<bool>) -> engine::Result<()> {
     let mut bytes = 0;
     for cleared in meta::read_cleared(state)?.into_iter().take(MAX_CHECKS) {
