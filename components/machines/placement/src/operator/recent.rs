@@ -79,9 +79,10 @@ impl Recent {
         self.removed_bytes.get(&store).copied().unwrap_or_default()
     }
 
-    /// Whether a replica has left a store within so much time.
-    pub(crate) fn has_removal_within(&self, now: Instant, time: Duration, store: StoreId) -> bool {
-        self.removals.iter().rev().take_while(|(at, ..)| now.since(*at) < time).any(|(_, from, _)| *from == store)
+    /// The bytes of each replica that has left a store within so much time.
+    pub(crate) fn removals_within(&self, now: Instant, time: Duration, store: StoreId) -> impl Iterator<Item = u64> {
+        let recent = self.removals.iter().rev().take_while(move |(at, ..)| now.since(*at) < time);
+        recent.filter(move |(_, from, _)| *from == store).map(|(.., bytes)| *bytes)
     }
 
     /// When the last operator ended that was to add a peer to a store.

@@ -15,7 +15,7 @@ const SHEDDING_MARGIN_PERCENT: u64 = 10;
 /// From so many percent of a disk, stale data are more than errors of the regions' estimated sizes.
 const STALE_PERCENT: u64 = 10;
 
-/// For so long a store may need to compact what it has deleted. Its data do not count as stale before.
+/// For so long a full store may need to compact what it has deleted. Its data do not count as stale before.
 const COMPACTED_WITHIN: Duration = Duration::from_secs(60);
 
 /// The pause after the drop of a stale replica. The store's next report may show that it has space again.
@@ -34,8 +34,13 @@ impl Context<'_> {
         if store.is_leaving || !store.is_low_on_space(low) || !store.is_connected(self.now) {
             return false;
         }
-        let gone =
-            self.controller.influence(store.id).removing_bytes + self.controller.recent().removed_bytes(store.id);
+        // A full store compacts at once. If it is still full after that, the estimates of its removals were too high.
+        let recent = self.controller.recent();
+        let removed = match store.is_full() {
+            true => recent.removals_within(self.now, COMPACTED_WITHIN, store.id).sum(),
+            false => recent.removed_bytes(store.id),
+        };
+        let gone = self.controller.influence(store.id).removing_bytes + removed;
         is_nearly_full(store, store.used_bytes().saturating_sub(gone), low)
     }
 
@@ -72,7 +77,7 @@ impl Context<'_> {
         store.stale_since.is_some_and(|since| self.now.since(since) >= COMPACTED_WITHIN)
             && store.is_connected(self.now)
             && self.controller.influence(store.id).removing == 0
-            && !self.controller.recent().has_removal_within(self.now, DROP_PAUSE, store.id)
+            && self.controller.recent().removals_within(self.now, DROP_PAUSE, store.id).next().is_none()
     }
 }
 

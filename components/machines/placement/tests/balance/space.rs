@@ -43,6 +43,14 @@ fn a_nearly_full_store_sheds_what_is_too_much_and_waits_for_its_compactions() {
 }
 
 #[test]
+fn a_store_that_stays_full_sheds_again_after_a_minute() {
+    let mut world = world(80, [100, 50, 50, 10]);
+    world.pause(&Scheduler::ALL);
+    world.run(5 * MINUTE);
+    assert!(world.replicas_on(1) < 20, "eight replicas are a tenth of the disk: {:?}", world.replicas());
+}
+
+#[test]
 fn replicas_are_shed_only_to_stores_well_below_the_ratio() {
     let mut world = world(80, [93, 50, 50, 71]);
     world.pause(&Scheduler::ALL);
