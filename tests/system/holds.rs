@@ -66,6 +66,9 @@ fn the_hold_of_a_log_backup_runs_down_while_its_folder_is_full() {
         follower.wait_for("the follower begins again");
         // The follower begins again each two seconds.
         let name = await_hold(&cluster, DAY_SECONDS - 6).await;
+        // The follower must notice the removal also if it cannot read its folder.
+        std::fs::rename(&folder, disk.join("away")).unwrap();
+        std::fs::write(&folder, "").unwrap();
         cluster.ctl(&["hold", "remove", &name]).unwrap();
         // With this status, the package's service does not start the follower again.
         let (status, said) = follower.end();

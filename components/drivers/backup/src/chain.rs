@@ -2,10 +2,11 @@
 //! written segments (K13, K14).
 
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use txn::Client;
 use txn::watch::{Batch, ByteWatch, Hold, Order, Start, WatchError, WatchOptions};
 use types::{ClusterId, Instant, Timestamp};
@@ -69,9 +70,20 @@ pub(crate) struct Followed<'a> {
     pub(crate) new_id: &'a (dyn Fn() -> u64 + Sync),
     /// The number of segments that this run has written.
     pub(crate) written: &'a AtomicU64,
-    /// Whether this run has set its hold, or has found it. If the hold is gone after that, somebody has removed it.
-    pub(crate) has_hold: &'a AtomicBool,
+    /// The hold that this run has set or found.
+    pub(crate) seen_hold: &'a Mutex<Option<SeenHold>>,
 }
+
+/// A hold that the coordinator had. If it is gone in the same era, somebody has removed it.
+#[derive(Clone, Copy)]
+pub(crate) struct SeenHold {
+    number: u64,
+    era: Era,
+}
+
+/// The cluster's birth, and the epoch of its role. One of them changes when the coordinator drops all holds: with the
+/// loss of its records, and when a standby takes over.
+type Era = (Timestamp, Timestamp);
 
 impl Followed<'_> {
     pub(crate) async fn watch(&self, start: Start) -> Result<ByteWatch, Stop> {
@@ -82,7 +94,7 @@ impl Followed<'_> {
     /// Moves the hold with this number, and gives it its whole time again. Fails if somebody has removed it.
     async fn move_hold(&self, number: u64, at: Timestamp) -> Result<(), Stop> {
         let hold = Hold::new(hold_name(number, self.options.once)).lasting(self.options.hold);
-        let lasts_until = if self.has_hold.load(Ordering::Relaxed) { Timestamp::MAX } else { Timestamp::ZERO };
+        let lasts_until = if self.has_seen_hold(number) { Timestamp::MAX } else { Timestamp::ZERO };
         match self.client.renew_hold(&hold, at, lasts_until).await {
             // A single run beside a follower replaces the follower's hold by its own, and the other way round.
             Err(WatchError::HoldRemoved { .. }) if self.has_other_kind_of_hold(number).await? => {
@@ -90,7 +102,37 @@ impl Followed<'_> {
             }
             renewed => drop(renewed?),
         }
-        self.has_hold.store(true, Ordering::Relaxed);
+        self.note_hold(number).await
+    }
+
+    fn has_seen_hold(&self, number: u64) -> bool {
+        self.seen_hold.lock().is_some_and(|seen| seen.number == number)
+    }
+
+    async fn note_hold(&self, number: u64) -> Result<(), Stop> {
+        if !self.has_seen_hold(number) {
+            let era = self.era().await?;
+            *self.seen_hold.lock() = Some(SeenHold { number, era });
+        }
+        Ok(())
+    }
+
+    async fn era(&self) -> Result<Era, WatchError> {
+        Ok((self.client.birth().await?, self.client.safe_points().await?.role.epoch))
+    }
+
+    /// Fails if somebody has removed the hold. A follower that is stuck moves no hold, so it must ask. GC also takes
+    /// the history soon after a removal, and the follower must not answer that with a new base and a new hold.
+    pub(crate) async fn check_hold(&self) -> Result<(), Stop> {
+        let Some(seen) = *self.seen_hold.lock() else { return Ok(()) };
+        let name = hold_name(seen.number, self.options.once);
+        let is_gone =
+            self.client.has_hold(&name).await? == Some(false) && !self.has_other_kind_of_hold(seen.number).await?;
+        let era = self.era().await?;
+        if is_gone && era == seen.era {
+            return Err(WatchError::HoldRemoved { name }.into());
+        }
+        *self.seen_hold.lock() = (!is_gone).then_some(SeenHold { era, ..seen });
         Ok(())
     }
 
@@ -104,8 +146,7 @@ impl Followed<'_> {
         if self.client.has_hold(&hold_name(last.origin.hold, self.options.once)).await? != Some(true) {
             return self.move_hold(last.origin.hold, last.resolved).await;
         }
-        self.has_hold.store(true, Ordering::Relaxed);
-        Ok(())
+        self.note_hold(last.origin.hold).await
     }
 
     /// The next batch of a watch that is not stuck.

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, Either, join, select, try_join};
+use parking_lot::Mutex;
 use txn::LongRead;
 use txn::watch::{Hold, Start};
 use types::seed::Seed;
@@ -64,9 +65,9 @@ async fn run_and_repeat(
     let ids = AtomicU64::new(0);
     let new_id = || Seed(run.id).hash(&[ids.fetch_add(1, Ordering::Relaxed)]);
     let written = AtomicU64::new(0);
-    let has_hold = AtomicBool::new(false);
+    let seen_hold = Mutex::new(None);
     let followed =
-        Followed { client: cluster.client()?, id, options, new_id: &new_id, written: &written, has_hold: &has_hold };
+        Followed { client: cluster.client()?, id, options, new_id: &new_id, written: &written, seen_hold: &seen_hold };
     let began = cluster.regions.now();
     let follower =
         Follower { cluster, followed, folder, run, began, hold: OnceLock::new(), has_record: AtomicBool::new(false) };
@@ -113,12 +114,14 @@ struct Follower<'a> {
 impl<'a> Follower<'a> {
     async fn run(&self) -> Result<Timestamp> {
         let Followed { client, options, .. } = self.followed;
+        // This comes first, because the folder may be out of reach.
+        self.followed.check_hold().await?;
         let generations = self.generations().await?;
         let called = retry(|| client.timestamp()).await?;
         let inherited = generations.iter().rev().find_map(|generation| Some(generation.last.as_ref()?.origin.hold));
         let first_hold = *self.hold.get_or_init(|| inherited.unwrap_or_else(self.followed.new_id));
         let hold = inherited.unwrap_or(first_hold);
-        let mut resumed = self.unless_broken(self.resume(&generations).await)?.flatten();
+        let mut resumed = self.unless_broken(self.resume(&generations).await).await?.flatten();
 
         let mut earliest_renewal = Timestamp::ZERO;
 
@@ -140,7 +143,7 @@ impl<'a> Follower<'a> {
             // up later.
             let goal = if options.once { called } else { called.max(renewal) };
             let (followed, ()) = join(self.follow_alone(&mut chain, goal), self.remove_old()).await;
-            if self.unless_broken(followed)?.is_none() {
+            if self.unless_broken(followed).await?.is_none() {
                 continue;
             }
             if chain.last.resolved >= renewal {
@@ -204,11 +207,10 @@ impl<'a> Follower<'a> {
         Ok(generations)
     }
 
-    fn unless_broken<T>(&self, outcome: std::result::Result<T, Stop>) -> Result<Option<T>> {
+    async fn unless_broken<T>(&self, outcome: std::result::Result<T, Stop>) -> Result<Option<T>> {
         match outcome {
             Err(Stop::Broken(cause)) => {
-                // The hold may be lost with the history, and the next generation must set it again.
-                self.followed.has_hold.store(false, Ordering::Relaxed);
+                self.followed.check_hold().await?;
                 self.followed.options.tell(FollowEvent::Trouble(format!("the generation has ended: {cause}")));
                 Ok(None)
             }

@@ -112,19 +112,22 @@ impl Client {
         at: Timestamp,
         lasts_until: Timestamp,
     ) -> Result<Timestamp, WatchError> {
-        barrier_name(&hold.name)?;
+        let name = barrier_name(&hold.name)?;
         if !(MIN_TTL..=MAX_TTL).contains(&hold.ttl) {
             return Err(WatchError::invalid(format!("a hold cannot last {:?}: give from 1 s to 30 days", hold.ttl)));
         }
         let cluster = self.cluster();
         // Check before the barrier is set, so that a call with a too old timestamp does not move a hold that is in use.
         check_history(cluster, &KeyRange::all(), at).await?;
+        let outlasts_expiry = lasts_until == Timestamp::MAX;
         let lasts_until = move_barrier(cluster, hold, at, lasts_until).await?;
         // Check again, because the safe point may have passed `at` just before the barrier was set. Such a barrier
-        // protects nothing and only blocks GC, so it is removed.
+        // protects nothing and only blocks GC, so it is removed. A hold that the coordinator keeps after its expiry
+        // only expires, or its owner would take this for an operator's removal.
         let checked = check_history(cluster, &KeyRange::all(), at).await;
         if matches!(checked, Err(WatchError::HistoryGone { .. })) {
-            drop(self.remove_hold(&hold.name).await);
+            let ttl = if outlasts_expiry { MIN_TTL } else { Duration::ZERO };
+            drop(cluster.oracle().barrier(&name, at, ttl).await);
         }
         checked.map(|()| lasts_until)
     }
