@@ -114,13 +114,14 @@ impl Run<'_> {
             if backlog.memory() > self.standby.options.part_bytes {
                 return Ok(End::TooLarge);
             }
-            if order == Order::Commit && backlog.whole_at().is_some() {
+            let Some(at) = backlog.whole_at() else { continue };
+            if order == Order::Commit {
                 trial.first_set.get_or_insert_with(|| backlog.to_set());
             }
-            if self.takes_first_set(trial).await? {
+            // A backlog in the order of keys has cost a scan. If it frees space, it is better than the first set.
+            if (order == Order::Commit || !backlog.adds_no_data()) && self.takes_first_set(trial).await? {
                 return Ok(End::Done);
             }
-            let Some(at) = backlog.whole_at() else { continue };
             if !backlog.adds_no_data() {
                 if at >= patience {
                     return Err(Error::Full(GROWS.to_owned()));

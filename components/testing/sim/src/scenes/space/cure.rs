@@ -35,6 +35,10 @@ const HOLD: &str = "audit";
 /// The disks count as full when all puts have been refused for so long.
 const REFUSALS: Duration = Duration::from_secs(3);
 
+/// A full store that has missed the deletes waits for a minute, and then drops one replica in ten seconds (B5). These
+/// times are not scaled. The regions serve meanwhile, so only health may take that much longer.
+const STALE_TIME: Duration = Duration::from_secs(120);
+
 /// The longest time for filling the disks, and for deleting half of the keys.
 const WORK_TIME: Duration = Duration::from_secs(300);
 
@@ -71,6 +75,8 @@ struct Story {
     replicator: Process,
     /// Whether the operator has removed the standby's hold, and has not created the standby anew yet.
     is_standby_dropped: bool,
+    /// Whether the operator's deletes have ended.
+    has_deleted: bool,
     next_fault: Instant,
     next_health: Instant,
     /// The end of the operator's last step.
@@ -106,6 +112,7 @@ impl Story {
             held: None,
             replicator,
             is_standby_dropped: false,
+            has_deleted: false,
             next_fault,
             next_health,
             cured_at,
@@ -206,7 +213,7 @@ impl Story {
         for site in [0, 1] {
             for hold in oversight::space::named_holds(&sites.stages[site].simulation.world) {
                 let is_of_standby = hold.starts_with(ClusterRole::STANDBY_HOLD);
-                if is_of_standby && spares_standby {
+                if is_of_standby && spares_standby && !self.is_standby_stuck(sites) {
                     continue;
                 }
                 self.is_standby_dropped |= is_of_standby;
@@ -224,8 +231,16 @@ impl Story {
         Ok(())
     }
 
+    /// The promise assumes that the standby's backlog fits its room. The replicator says if it does not, and the
+    /// operator then gives it half of the promised time.
+    fn is_standby_stuck(&self, sites: &Sites<'_>) -> bool {
+        self.has_deleted
+            && now(sites) > self.cured_at + PROMISED_TIME / 2
+            && sites.both.told.lock().contains("too large")
+    }
+
     fn require_service(&mut self, sites: &mut Sites<'_>) -> Played {
-        self.cured_at = now(sites);
+        (self.cured_at, self.has_deleted) = (now(sites), true);
         let regions = sites.stages[0].simulation.world.led_regions();
         let starts = regions.iter().filter_map(|region| mvcc::key::decode(&region.range.start)).collect();
         let puts = sites.start(|both| put_everywhere(both, self.application.keys.prefix, starts));
@@ -243,6 +258,7 @@ impl Story {
         });
         self.await_service(sites, "the standby catches up", |_, _| copy.has_ended())?;
         self.await_service(sites, "the log backup catches up", |story, _| story.application.seen.lock().saved >= goal)?;
+        self.cured_at = self.cured_at + STALE_TIME;
         self.await_service(sites, "health finds no problem", |_, sites| {
             sites.stages.iter().all(|stage| oversight::space::problems(&stage.simulation.world).is_empty())
         })?;
