@@ -207,7 +207,7 @@ pub fn use_etcdctl() -> CtlError {
 
 fn of_etcd(error: etcd::Error) -> CtlError {
     let reason = error.to_string();
-    CtlError::Txn(if error == etcd::Error::Timeout {
+    CtlError::Txn(if matches!(error, etcd::Error::Timeout | etcd::Error::SlowDelete) {
         txn::Error::Undetermined { reason }
     } else {
         txn::Error::Aborted { reason }

@@ -3,7 +3,8 @@
 use observe::metrics::etcd::EtcdFailure;
 use types::RequestError;
 
-/// Why a request has failed. Only after [`Timeout`](Self::Timeout) may a write have taken effect.
+/// Why a request has failed. Only after [`Timeout`](Self::Timeout) and [`SlowDelete`](Self::SlowDelete) may a write
+/// have taken effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the texts say it")]
 pub enum Error {
@@ -57,6 +58,12 @@ pub enum Error {
     /// other endpoints.
     #[error("raftyard: this cluster is a standby, and its etcd port serves no keys: use the primary cluster")]
     Standby,
+    /// The timeout of a range's delete on full disks, which take only a few megabytes in a second.
+    #[error(
+        "etcdserver: request timed out: the disks are full, and this delete may still take effect; if its keys stay, \
+         delete them in smaller ranges"
+    )]
+    SlowDelete,
     /// An error about a user, a role or a login. The crate `services`, which handles logins, supplies etcd's gRPC code
     /// and text.
     #[error("{text}")]
@@ -86,7 +93,7 @@ impl Error {
             Self::LeaseExists => 9,
             Self::Compacted | Self::FutureRevision | Self::LeaseTooLong => 11,
             Self::Unserved(_) => 12,
-            Self::NoLeader | Self::Timeout | Self::Stopped | Self::Standby => 14,
+            Self::NoLeader | Self::Timeout | Self::SlowDelete | Self::Stopped | Self::Standby => 14,
             Self::Auth { grpc_code, .. } => *grpc_code,
         }
     }
@@ -96,7 +103,9 @@ impl Error {
         match self {
             Self::Compacted => EtcdFailure::Compacted,
             Self::NoSpace | Self::TooManyRequests => EtcdFailure::Bound,
-            Self::NoLeader | Self::Timeout | Self::Stopped | Self::Standby => EtcdFailure::Unavailable,
+            Self::NoLeader | Self::Timeout | Self::SlowDelete | Self::Stopped | Self::Standby => {
+                EtcdFailure::Unavailable
+            }
             _ => EtcdFailure::Refused,
         }
     }

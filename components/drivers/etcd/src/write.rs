@@ -33,10 +33,10 @@ const DELETE_TOO_LARGE: &str = "the disks are full, and have no room for the del
     delete it in smaller ranges; if even one key is refused, follow `raftyard ctl health`";
 
 pub async fn txn(context: &Context, request: &TxnRequest, room: &mut Room<'_>) -> Result<TxnResponse, Error> {
+    let deletes_range = || check::may_write(request) && check::has_range(request) && !check::may_put(request);
     match run_by_best_way(context, request, room).await {
-        Err(Error::NoSpace) if check::has_range(request) && !check::may_put(request) => {
-            Err(Error::Exhausted(DELETE_TOO_LARGE.to_owned()))
-        }
+        Err(Error::NoSpace) if deletes_range() => Err(Error::Exhausted(DELETE_TOO_LARGE.to_owned())),
+        Err(Error::Timeout) if deletes_range() && context.host().scarce_bytes() == Some(0) => Err(Error::SlowDelete),
         outcome => outcome,
     }
 }

@@ -45,7 +45,8 @@ impl Error {
     pub(crate) fn hold_removed(name: &str) -> Self {
         Self::Refused(format!(
             "the hold {name:?} was removed at the primary, so this standby follows it no more: if the standby is still \
-             needed, run `raftyard ctl standby create ADDRESS --replace`, and start the replicator again"
+             needed, run `raftyard ctl standby create ADDRESS`, with --replace if GC has passed its checkpoint, and \
+             start the replicator again"
         ))
     }
 }

@@ -174,7 +174,8 @@ impl FullPrefixes {
     fn refusal(&self, prefix: &[u8], quota: Quota) -> String {
         let keys = NamedPrefix(prefix);
         let wait = if self.has_versions {
-            "after 2.5 times gc.life-time (25 minutes by default), because deleted and overwritten values count until GC"
+            "after 2.5 times gc.life-time (25 minutes by default), because deleted and overwritten values count until \
+             GC, which also waits for backups, standbys and watches that hold old versions"
         } else {
             "in a few seconds"
         };

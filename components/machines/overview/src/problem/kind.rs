@@ -178,8 +178,9 @@ impl Kind {
             Self::RegionsStalled => "`raftyard ctl transfer REGION STORE` chooses another leader.",
             Self::ReplicasDiffer => "Keep the logs, and check the machines. If the other followers differ too, the leader is the \
                 wrong one.",
-            Self::DiskFull | Self::DiskNearlyFull => "`raftyard ctl du` shows which keys take the space. Delete no file of the \
-                data directory.",
+            Self::DiskFull | Self::DiskNearlyFull | Self::LowOnSpace => "`raftyard ctl du` shows which keys take the space. \
+                Delete a few thousand keys at a time. Their space returns only after GC, and at the etcd port after a \
+                compaction. Delete no file of the data directory.",
             Self::RightsUnenforced => "Give each server its --certs-dir; a change to TLS needs a stop of all servers. If a firewall \
                 protects these ports, accept them with `raftyard ctl auth enable --force`.",
             Self::ClientsRefused => "Check that the advertised addresses are reachable, and read the servers' logs.",

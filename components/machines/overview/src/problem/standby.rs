@@ -25,10 +25,12 @@ pub(super) fn notices(poll: &Poll) -> Vec<String> {
 /// An error is a problem.
 fn sentences(poll: &Poll) -> impl Iterator<Item = Result<String, Box<Problem>>> {
     let of_standbys = poll.holds.iter().filter(|_| poll.standby.is_none()).filter_map(of_hold);
-    poll.standby.map(of_standby).into_iter().chain(of_standbys.take(NAMED))
+    let has_full_disk = poll.probes.answers.values().any(|answer| answer.disk_full);
+    poll.standby.map(|standby| of_standby(standby, has_full_disk)).into_iter().chain(of_standbys.take(NAMED))
 }
 
-fn of_standby(Standby { lag_seconds, silent_seconds, is_consistent }: Standby) -> Result<String, Box<Problem>> {
+fn of_standby(standby: Standby, has_full_disk: bool) -> Result<String, Box<Problem>> {
+    let Standby { lag_seconds, silent_seconds, is_consistent } = standby;
     let state = match lag_seconds {
         None if is_consistent => {
             let text = "This cluster is a standby without a primary, and takes no writes. If a switchover has stopped, \
@@ -48,6 +50,8 @@ fn of_standby(Standby { lag_seconds, silent_seconds, is_consistent }: Standby) -
         format!(
             "{state} No replicator has worked for {silence}: start `raftyard ctl standby replicate`, or read its log."
         )
+    } else if has_full_disk {
+        format!("{state} Its disks are full: make space here, or delete the newest keys at the primary.")
     } else {
         format!("{state} If the replicator runs, wait for it, or check its log and the link to the primary.")
     };
