@@ -45,6 +45,16 @@ fn stale_replicas_go_one_at_a_time_and_come_back() {
 }
 
 #[test]
+fn a_replica_without_space_for_its_snapshot_moves_to_a_new_store() {
+    for (region_gib, left) in [(20, 0), (10, 2)] {
+        let mut bench = bench(region_gib);
+        bench.stores.get_mut(&3.into()).unwrap().available_bytes = 30 * GIB;
+        bench.add_store(4, &[]);
+        assert_eq!(replicas_after(&mut bench, 6), left, "regions of {region_gib} GiB");
+    }
+}
+
+#[test]
 fn a_replica_stays_if_it_would_not_fit_again() {
     assert_eq!(replicas_after(&mut bench(35), 20), 2);
 }

@@ -1,4 +1,5 @@
-//! A nearly full store sheds replicas to other stores, or drops those that have missed deletes (B5).
+//! A nearly full store sheds replicas to other stores, or drops those that have missed deletes. Any store sheds a
+//! replica that is behind, if it has no space for the snapshot (B5).
 
 use types::Peer;
 
@@ -9,8 +10,8 @@ use crate::operator::members::Members;
 use crate::plan::candidates::{Context, Unfit};
 use crate::table::{RegionReport, StoreState};
 
-/// A snapshot over an old replica needs so many times its size: the store compacts it before it frees anything.
-const REPLACEMENT_FACTOR: u64 = 2;
+/// A snapshot needs so many times its size, because the store may have to compact it.
+const SNAPSHOT_FACTOR: u64 = 2;
 
 /// Looks at a region whose members are as they should be. It is fine as it is while no store has enough free space.
 pub(super) fn check(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_>) -> Verdict {
@@ -19,7 +20,8 @@ pub(super) fn check(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_
 
 fn shed(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_>) -> Verdict {
     for peer in region.voters() {
-        let Some(from) = context.cluster.store(peer.store_id).filter(|on| context.is_shedding(on)) else { continue };
+        let must_leave = |on: &&StoreState| context.is_shedding(on) || cannot_catch_up(region, peer, on);
+        let Some(from) = context.cluster.store(peer.store_id).filter(must_leave) else { continue };
         // The peer on the full store may be behind, because its store refuses entries.
         if !are_others_healthy(context, region, peer) {
             continue;
@@ -43,20 +45,24 @@ fn shed(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_>) -> Verdic
 /// store still has all of them, and so no space for the snapshot that would replace them. It drops its replica, and
 /// gets a new one like any store with free space.
 fn drop_stale(context: Context<'_>, region: &RegionReport) -> Verdict {
-    let lacks_space = |store: &StoreState| {
-        let available = store.load.map_or(0, |load| load.available_bytes);
-        context.may_drop_stale(store) && available <= REPLACEMENT_FACTOR * region.bytes()
-    };
     let is_stale = |peer: &Peer| {
-        region.is_pending(peer.id)
-            && region.down_seconds(peer.id).is_none()
-            && context.cluster.store(peer.store_id).is_some_and(lacks_space)
+        let store = context.cluster.store(peer.store_id);
+        store.is_some_and(|on| context.may_drop_stale(on) && cannot_catch_up(region, *peer, on))
             && are_others_healthy(context, region, *peer)
             && Members::of(&region.descriptor).has_quorum(|other| other.id != peer.id)
             && !region.stores().any(|store| store != peer.store_id && context.policy.damaged.contains(&store))
     };
     let drop = |peer| context.remove(region, peer, "drop-stale-replica", Priority::Medium);
     region.voters().find(is_stale).map_or(Verdict::Fine, drop)
+}
+
+/// Whether a peer that answers is behind, and its store has no space for a snapshot of the region.
+fn cannot_catch_up(region: &RegionReport, peer: Peer, store: &StoreState) -> bool {
+    region.is_pending(peer.id)
+        && region.down_seconds(peer.id).is_none()
+        && store
+            .load
+            .is_some_and(|load| load.capacity_bytes > 0 && load.available_bytes <= SNAPSHOT_FACTOR * region.bytes())
 }
 
 fn are_others_healthy(context: Context<'_>, region: &RegionReport, peer: Peer) -> bool {
