@@ -88,7 +88,7 @@ pub(crate) async fn full_sync(
             }
             if refusal.get().is_some() {
                 let stale = page.into_iter().filter(|difference| difference.is_found);
-                owner.load(&Vec::from_iter(stale.map(|it| (it.write.0, None))), Growth::Frees).await?;
+                owner.delete_on_full_disks(stale.map(|it| it.write.0)).await?;
             }
             read.note_progress();
             on_progress();

@@ -45,6 +45,10 @@ fn options() -> TxnOptions {
     TxnOptions { isolation: Isolation::Snapshot, ..TxnOptions::default() }
 }
 
+fn batch_size((key, value): &Write) -> BatchSize {
+    BatchSize::of_pair(key.len() + value.as_ref().map_or(0, Bytes::len))
+}
+
 /// Changes the role by compare-and-swap. Fails if somebody else has taken a new epoch.
 async fn swap(site: &Site, change: RoleChange) -> Result<ClusterRole> {
     let role = site.client.change_role(change).await?;
@@ -164,10 +168,26 @@ impl<'a> Owner<'a> {
     /// Writes changes in several small transactions, without the record. The committed record must be torn.
     pub(crate) async fn load(&self, writes: &[Write], growth: Growth) -> Result<()> {
         assert!(!self.role().is_consistent(), "M13: only a torn standby takes writes without a checkpoint");
-        let size = |(key, value): &Write| BatchSize::of_pair(key.len() + value.as_ref().map_or(0, Bytes::len));
-        let batches = Vec::from_iter(BatchSize::ONE_REQUEST.cut(writes.iter().cloned(), size));
+        let batches = Vec::from_iter(BatchSize::ONE_REQUEST.cut(writes.iter().cloned(), batch_size));
         let commits = Vec::from_iter(batches.iter().map(|batch| self.write(batch, None, growth)));
         in_parallel(BATCHES, commits.into_iter()).try_collect::<Vec<_>>().await.map(drop)
+    }
+
+    /// Like [`load`](Self::load), for deletes. Many transactions at a time would share the little room, and all be
+    /// rolled back. So they run one after the other, and get smaller when the disks refuse one.
+    pub(crate) async fn delete_on_full_disks(&self, keys: impl Iterator<Item = Bytes> + Send) -> Result<()> {
+        assert!(!self.role().is_consistent(), "M13: only a torn standby takes writes without a checkpoint");
+        let deletes = Vec::from_iter(keys.map(|key| (key, None)));
+        let mut rest = &deletes[..];
+        let mut limit = BatchSize::ONE_REQUEST;
+        while let Some(batch) = limit.cut(rest.iter().cloned(), batch_size).next() {
+            match self.write(&batch, None, Growth::Frees).await {
+                Ok(_) => rest = &rest[batch.len()..],
+                Err(Error::Full(_)) if batch.len() > 1 => limit.pairs = batch.len() / 2,
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
     }
 
     /// Commits one transaction under this owner's epoch, and returns its commit timestamp.
