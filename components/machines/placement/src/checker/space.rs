@@ -32,8 +32,9 @@ fn shed(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_>) -> Verdic
             true => context.check_no_worse(rule, &others, from, to),
             false => Err(Unfit::LowOnSpace),
         };
+        let name = if context.is_shedding(from) { "shed-replica" } else { "move-lagging-replica" };
         match context.best_store(region, &others, check) {
-            Ok(to) => return context.move_peer(region, peer, to.id, "shed-replica", Priority::Medium, ids),
+            Ok(to) => return context.move_peer(region, peer, to.id, name, Priority::Medium, ids),
             Err(unfit) if unfit.is_limit() => return Verdict::Waits(Obstacle::NoStore(unfit)),
             Err(_) => {}
         }

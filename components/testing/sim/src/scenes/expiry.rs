@@ -89,16 +89,18 @@ pub(super) fn keys_expire_on_spent_disks(stage: &mut StagedCluster<'_>) -> Playe
 /// Twenty keys fall due in each second, so nearly each read meets several of them before the next pass does.
 pub(super) fn a_read_expires_keys_on_full_disks(stage: &mut StagedCluster<'_>) -> Played {
     const KEPT_BACK: u64 = 256 << 10;
-    stage.simulation.world.shape.store.reserve = Reserve { percent: 100, max_bytes: KEPT_BACK };
+    let config = &mut stage.simulation.world.shape.store;
+    config.reserve = Reserve { percent: 100, max_bytes: KEPT_BACK };
+    config.region.compact_bytes = 16 << 10;
     stage.open_with_ttl()?;
     stage.raw(Request::Write(build::batch(vec![build::put(FAMILY, "b", vec![0; KEPT_BACK as usize])])))?;
     let keys: Vec<Bytes> = (0..400).map(|number| format!("a{number:03}").into()).collect();
     let puts = keys.iter().map(|key| build::put(FAMILY, key.clone(), "old")).collect();
-    let ttls_ms = (0..keys.len() as u64).map(|number| 5000 + 50 * number).collect();
+    let ttls_ms = (0..keys.len() as u64).map(|number| 10_000 + 50 * number).collect();
     stage.raw(Request::Write(build::with_ttls(build::batch(puts), ttls_ms)))?;
+    stage.pass(Duration::from_secs(5))?;
     stage.flush()?;
-    stage.leave_free(KEPT_BACK / 2)?;
-    stage.lead("a", 0)?;
+    stage.leave_free(KEPT_BACK / 4)?;
     (0..40).try_for_each(|_| {
         stage.raw(Request::Read(Query::MultiGet { family: FAMILY, keys: keys.clone() }))?;
         stage.pass(Duration::from_millis(300))

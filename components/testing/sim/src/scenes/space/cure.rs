@@ -128,6 +128,7 @@ impl Story {
             return change_roles(sites, change);
         }
         drop(writers);
+        self.cured_at = now(sites);
         let cure = match self.cure {
             Cure::Deletes { .. } => sites.start(|both| self.application.clone().delete_half(both.client(0).clone())),
             Cure::Servers => {
@@ -231,12 +232,11 @@ impl Story {
         Ok(())
     }
 
-    /// The promise assumes that the standby's backlog fits its room. The replicator says if it does not, and the
-    /// operator then gives it half of the promised time.
+    /// The promise assumes that the deletes fit the primary's room under the hold, and that the standby's backlog fits
+    /// its own room. An operator who spares the standby gives them half of the promised time.
     fn is_standby_stuck(&self, sites: &Sites<'_>) -> bool {
-        self.has_deleted
-            && now(sites) > self.cured_at + PROMISED_TIME / 2
-            && sites.both.told.lock().contains("too large")
+        let does_not_fit = !self.has_deleted || sites.both.told.lock().contains("too large");
+        does_not_fit && now(sites) > self.cured_at + PROMISED_TIME / 2
     }
 
     fn require_service(&mut self, sites: &mut Sites<'_>) -> Played {
