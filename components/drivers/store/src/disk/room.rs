@@ -66,7 +66,8 @@ impl Measurement {
             for_writes: if is_spent { 0 } else { for_ends - only_for_ends },
             for_ends,
             idle_below: (reserve.of(capacity) / IDLE_SHARE).max(1),
-            largest: if is_spent { 0 } else { for_ends },
+            // The write's own commit, and the GC behind it, need the other half.
+            largest: if is_spent { 0 } else { for_ends - only_for_ends / 2 },
             is_full: usage != DiskUsage::Ample,
         }
     }
@@ -97,7 +98,7 @@ mod tests {
 
     #[test]
     fn the_room_leaves_the_whole_backlog_free() {
-        assert_eq!(room(180, 20, 0), [85, 110, 110]);
+        assert_eq!(room(180, 20, 0), [85, 110, 98]);
         assert_eq!([110, 150].map(|backlog| room(180, backlog, 0)), [[0, 20, 0], [0, 0, 0]]);
     }
 
@@ -116,12 +117,12 @@ mod tests {
 
     #[test]
     fn a_spent_disk_has_room_only_for_ends() {
-        assert_eq!([75, 74, 20].map(|free| room(free, 0, 0)), [[0, 25, 25], [0, 24, 0], [0, 0, 0]]);
+        assert_eq!([75, 74, 20].map(|free| room(free, 0, 0)), [[0, 25, 13], [0, 24, 0], [0, 0, 0]]);
     }
 
     #[test]
     fn other_writes_leave_the_room_for_the_commit_of_stored_locks() {
-        assert_eq!([6, 20, 40].map(|locks| room(180, 0, locks)), [[105, 130, 130], [50, 130, 130], [0, 130, 0]]);
+        assert_eq!([6, 20, 40].map(|locks| room(180, 0, locks)), [[105, 130, 118], [50, 130, 90], [0, 130, 0]]);
     }
 
     #[test]
