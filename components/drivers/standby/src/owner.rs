@@ -168,7 +168,7 @@ impl<'a> Owner<'a> {
     /// Writes changes in several small transactions, without the record. The committed record must be torn.
     pub(crate) async fn load(&self, writes: &[Write], growth: Growth) -> Result<()> {
         assert!(!self.role().is_consistent(), "M13: only a torn standby takes writes without a checkpoint");
-        let batches = Vec::from_iter(BatchSize::ONE_REQUEST.cut(writes.iter().cloned(), batch_size));
+        let batches = Vec::from_iter(self.site.client.one_request().cut(writes.iter().cloned(), batch_size));
         let commits = Vec::from_iter(batches.iter().map(|batch| self.write(batch, None, growth)));
         in_parallel(BATCHES, commits.into_iter()).try_collect::<Vec<_>>().await.map(drop)
     }
@@ -179,7 +179,7 @@ impl<'a> Owner<'a> {
         assert!(!self.role().is_consistent(), "M13: only a torn standby takes writes without a checkpoint");
         let deletes = Vec::from_iter(keys.map(|key| (key, None)));
         let mut rest = &deletes[..];
-        let mut limit = BatchSize::ONE_REQUEST;
+        let mut limit = self.site.client.one_request();
         while let Some(batch) = limit.cut(rest.iter().cloned(), batch_size).next() {
             match self.write(&batch, None, Growth::Frees).await {
                 Ok(_) => rest = &rest[batch.len()..],

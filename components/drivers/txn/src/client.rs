@@ -18,6 +18,7 @@ use proto::txn::WaitsRequest;
 use types::recovery_fence::RECOVERY_FENCE_STEP;
 use types::{KeyRange, SafePoints, StoreId, Timestamp};
 
+use crate::batches::BatchSize;
 use crate::closed::Closed;
 use crate::cluster::{ClusterSession, UndeterminedFlag};
 use crate::error::Error;
@@ -79,6 +80,12 @@ impl Client {
     #[must_use]
     pub fn with_request_bytes(&self, bytes: usize) -> Self {
         self.clone().changed(|cluster| cluster.batch_bytes = bytes)
+    }
+
+    /// Returns the size of a transaction that fits one request of this client.
+    #[doc(hidden)]
+    pub fn one_request(&self) -> BatchSize {
+        BatchSize { bytes: BatchSize::ONE_REQUEST.bytes.min(self.cluster.batch_bytes), ..BatchSize::ONE_REQUEST }
     }
 
     /// Returns the same client with *unique commits*: no two of its commits share a timestamp, so each can serve as an
