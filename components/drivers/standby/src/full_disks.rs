@@ -31,7 +31,7 @@ use crate::site::{Error, Result, is_taken};
 const IDLE_PERIOD: Duration = Duration::from_millis(500);
 /// The longest pause between two tries of a set that grows. Such a try leaves garbage, and is made only if the region
 /// of the replication record has space. But the keys of the set may lie on other stores.
-const LONGEST_TRY_PAUSE: Duration = Duration::from_secs(30);
+const LONGEST_TRY_PAUSE: Duration = Duration::from_secs(4);
 
 const GROWS: &str = "the disks of this standby are full, and the primary has added data since the checkpoint: delete \
     keys at the primary, or follow `raftyard ctl health` here";
@@ -56,29 +56,46 @@ struct Trial {
     pause: Duration,
 }
 
+impl Trial {
+    fn back_off(&mut self, now: Instant) {
+        self.pause = LONGEST_TRY_PAUSE.min(2 * self.pause);
+        self.next_at = now + self.pause;
+    }
+}
+
 impl Run<'_> {
     /// Follows the primary until the standby has caught up with sets that grow, or until `goal` is reached.
     ///
     /// # Errors
     /// `Full` only with a goal, because a person then waits. Without one, this call waits for deletes or for space.
     pub(crate) async fn follow_on_full_disks(&self, goal: Option<Goal<'_>>) -> Result<()> {
+        let host = self.owner.site.client.host();
+        let mut trial = Trial { first_set: None, next_at: host.now(), pause: IDLE_PERIOD };
         loop {
-            self.fold_until_there_is_space(goal).await?;
-            // The order of keys would be cheaper. But it leaves the standby torn, and a torn standby keeps its garbage.
-            let present = self.primary.client.timestamp().await?;
-            let is_enough = || self.has_reached(present) || goal.is_some_and(|is_reached| is_reached());
-            if is_enough() || is_taken(self.stream(self.read_from_checkpoint(Order::Commit).await?, &is_enough).await)?
-            {
+            self.fold_until_there_is_space(&mut trial, goal).await?;
+            if is_taken(self.catch_up(goal).await)? {
                 return Ok(());
             }
+            trial.first_set = None;
+            trial.back_off(host.now());
         }
     }
 
-    async fn fold_until_there_is_space(&self, goal: Option<Goal<'_>>) -> Result<()> {
+    /// Writes the smallest sets, in the order of commits, up to the primary's present. The order of keys would be
+    /// cheaper. But it leaves the standby torn, and a torn standby keeps its garbage.
+    async fn catch_up(&self, goal: Option<Goal<'_>>) -> Result<()> {
+        let present = self.primary.client.timestamp().await?;
+        let mut sets = self.read_from_checkpoint(Order::Commit).await?;
+        while !self.has_reached(present) && !goal.is_some_and(|is_reached| is_reached()) {
+            self.apply(sets.next(ready(())).await?, Growth::Grows).await?;
+        }
+        Ok(())
+    }
+
+    async fn fold_until_there_is_space(&self, trial: &mut Trial, goal: Option<Goal<'_>>) -> Result<()> {
         let mut order = Order::Commit;
-        let mut trial = Trial { first_set: None, next_at: self.owner.site.client.host().now(), pause: IDLE_PERIOD };
         loop {
-            order = match self.fold(order, &mut trial, goal).await? {
+            order = match self.fold(order, trial, goal).await? {
                 End::Done => return Ok(()),
                 End::Written => Order::Commit,
                 End::TooLarge if goal.is_some() => return Err(Error::Full(TOO_LARGE.to_owned())),
@@ -150,13 +167,13 @@ impl Run<'_> {
     async fn takes_first_set(&self, trial: &mut Trial) -> Result<bool> {
         let host = self.owner.site.client.host();
         let Some(set) = trial.first_set.as_ref().filter(|_| host.now() >= trial.next_at) else { return Ok(false) };
-        if self.has_room_for(Growth::Grows).await? {
-            if is_taken(self.apply(set.clone(), Growth::Grows).await)? {
-                return Ok(true);
-            }
-            trial.pause = LONGEST_TRY_PAUSE.min(2 * trial.pause);
+        if !self.has_room_for(Growth::Grows).await? {
+            trial.next_at = host.now() + IDLE_PERIOD;
+        } else if is_taken(self.apply(set.clone(), Growth::Grows).await)? {
+            return Ok(true);
+        } else {
+            trial.back_off(host.now());
         }
-        trial.next_at = host.now() + trial.pause;
         Ok(false)
     }
 

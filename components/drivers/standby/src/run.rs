@@ -234,7 +234,7 @@ impl<'a> Run<'a> {
     }
 
     /// Applies sets until `is_enough` returns true. The next set is read while the previous one is written.
-    pub(crate) async fn stream(&self, mut sets: Sets<'_>, is_enough: Goal<'_>) -> Result<()> {
+    async fn stream(&self, mut sets: Sets<'_>, is_enough: Goal<'_>) -> Result<()> {
         let mut set = sets.next(ready(())).await?;
         loop {
             let (written, is_written) = oneshot::channel::<()>();
