@@ -173,9 +173,12 @@ impl Retention<'_> {
         worth.min(free_bytes / SHARE_OF_DISK).max(SHORTEST_ABSENCE * compact_bytes).min(most)
     }
 
-    /// Whether no log is kept for a member, because its disk has been full for long.
+    /// Whether no log is kept for a member. Its disk has been full for long, or it waits for a snapshot beside a full
+    /// disk. That wait may be long, and the snapshot will have all these entries.
     fn is_left_behind(&self, member: PeerId) -> bool {
-        !self.leader.has_snapshot_for(member) && self.health.is_long_spared(self.core, member)
+        let Self { core, health, leader, .. } = self;
+        let waits = || health.is_any_disk_full(core) && core.waits_for_snapshot(member);
+        !leader.has_snapshot_for(member) && (health.is_long_spared(core, member) || waits())
     }
 
     /// Whether a member gets a snapshot, or has yet to catch up after one.
