@@ -12,7 +12,7 @@ use observe::metrics::SnapshotPhase;
 use parking_lot::Mutex;
 use slog::{Logger, info, warn};
 use snapshot::Transfers;
-use types::{ColumnFamily, KeyRange, limits};
+use types::{ColumnFamily, KeyRange};
 
 use super::garbage::GarbageWatch;
 use super::room::{self, Measurement, Rooms};
@@ -159,7 +159,7 @@ impl DiskWatch {
     pub(crate) fn begin_pass(&self) {
         let measure = || self.env.engines.state.approximate_bytes_in(ColumnFamily::Lock, &KeyRange::all()).ok();
         let locks = self.status().is_full.then(measure).flatten().unwrap_or(0);
-        self.locks.store(locks.min(limits::MAX_ENTRY_BYTES as u64), Ordering::Relaxed);
+        self.locks.store(locks.min(self.env.config.region.max_entry_bytes), Ordering::Relaxed);
         self.refresh();
     }
 

@@ -212,7 +212,12 @@ impl Story {
         }
         self.next_health = now(sites) + SECOND;
         for site in [0, 1] {
-            for hold in oversight::space::named_holds(&sites.stages[site].simulation.world) {
+            let mut holds = oversight::space::named_holds(&sites.stages[site].simulation.world);
+            // The real health names the holds for a full quota too, and that of the simulator knows no quotas.
+            if site == 0 && self.has_deleted && self.held.is_some() && sites.stages[0].is_quota_full(&quota_prefix()) {
+                holds.insert(HOLD.to_owned());
+            }
+            for hold in holds {
                 let is_of_standby = hold.starts_with(ClusterRole::STANDBY_HOLD);
                 if is_of_standby && spares_standby && !self.is_standby_stuck(sites) {
                     continue;
