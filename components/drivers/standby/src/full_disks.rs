@@ -11,8 +11,8 @@
 //! drops the backlog, and reads from the checkpoint again in the other order.
 //!
 //! Space may return slowly, for example while regions move to an added server. So the replicator does not try the whole
-//! backlog then: a large transaction that some region refuses leaves its garbage in all other regions. It tries only the
-//! first set, and then goes on with small sets in the order of commits, until it has caught up.
+//! backlog then: a large transaction that some region refuses leaves its garbage in all other regions. It tries only
+//! the first set, and then goes on with small sets in the order of commits, until it has caught up.
 
 use std::time::Duration;
 

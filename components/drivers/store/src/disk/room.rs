@@ -40,7 +40,8 @@ pub(super) struct Measurement {
 /// Computes the room from one measurement after the other.
 #[derive(Debug, Default)]
 pub(super) struct Rooms {
-    /// Since when the backlog alone has left no room for writes.
+    /// When the backlog alone has first left no room for writes. That is forgotten only when they have clearly more: at
+    /// the border, writes would wait again and again, and GC behind them.
     crowded_since: Option<Instant>,
 }
 
@@ -48,9 +49,11 @@ impl Rooms {
     pub(super) fn next(&mut self, measured: Measurement, reserve: Reserve, now: Instant) -> Room {
         let room = measured.room(reserve);
         let is_crowded = room.largest == 0 && Measurement { backlog: 0, ..measured }.room(reserve).largest > 0;
-        self.crowded_since = is_crowded.then(|| self.crowded_since.unwrap_or(now));
+        if room.for_writes >= reserve.for_ends(measured.capacity) {
+            self.crowded_since = None;
+        }
         // The account is not idle while a wait may bring more room.
-        let may_pass = self.crowded_since.is_some_and(|since| now.since(since) < BACKLOG_PATIENCE);
+        let may_pass = is_crowded && now.since(*self.crowded_since.get_or_insert(now)) < BACKLOG_PATIENCE;
         if may_pass { Room { idle_below: 0, ..room } } else { room }
     }
 }
@@ -110,6 +113,7 @@ mod tests {
             rooms.next(measured, Reserve::default(), Instant::ORIGIN + Duration::from_secs(seconds)).idle_below > 0
         };
         assert_eq!([1, 10, 11].map(|seconds| is_idle(seconds, 110, DiskUsage::Full)), [false, false, true]);
+        assert!(is_idle(11, 100, DiskUsage::Full) && is_idle(11, 110, DiskUsage::Full), "the disk is at the border");
         assert!(is_idle(12, 20, DiskUsage::Full));
         assert!(!is_idle(13, 110, DiskUsage::Full), "this backlog is new");
         assert!(is_idle(14, 110, DiskUsage::Spent), "no wait helps a spent disk");
