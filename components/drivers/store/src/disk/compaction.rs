@@ -18,13 +18,14 @@ const SHARE_OF_ROOM: u64 = 2;
 const LEAST_SHARE_OF_RESERVE: u64 = 64;
 
 impl DiskWatch {
-    /// Books the steps of a compaction of so many bytes. `None` if they do not fit now.
-    pub(crate) fn book_compaction(&self, bytes: u64) -> Option<FileBooking> {
+    /// Books the steps of a compaction of so many bytes, but at least `least_step` for them. `None` if they do not fit
+    /// now.
+    pub(crate) fn book_compaction(&self, bytes: u64, least_step: u64) -> Option<FileBooking> {
         self.refresh();
         let status = self.status();
         // A disk that is not full still has the reserve's share for compactions.
         let step = if status.is_full { self.env.config.reserve.for_compactions(status.capacity) } else { 0 };
-        self.accounts().book_file(bytes.min(step))
+        self.accounts().book_file(bytes.min(step.max(least_step)))
     }
 
     /// Compacts a range of the state engine. False if the room has not sufficed for all of it.
@@ -32,7 +33,9 @@ impl DiskWatch {
         let state = &*self.env.engines.state;
         let mut rest = range.clone();
         loop {
-            if let Some(_booking) = self.book_compaction(state.approximate_bytes(&rest)?) {
+            // This compaction may run beside the engine's own, and write as much. On a tiny disk that is far more than
+            // the reserve's share, because memtables and steps have a least size.
+            if let Some(_booking) = self.book_compaction(state.approximate_bytes(&rest)?, state.compaction_bytes()) {
                 state.compact(&rest);
                 return Ok(true);
             }

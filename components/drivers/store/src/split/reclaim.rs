@@ -107,7 +107,7 @@ impl Reclaimer {
         let (then, before) = std::mem::replace(&mut self.logged, (now, bytes_written));
         let calm = now.since(then).as_millis() * u128::from(CALM_LOG_BYTES_PER_SECOND) / 1000;
         if u128::from(bytes_written.saturating_sub(before)) <= calm
-            && let Some(_booking) = self.disk.book_compaction(disk_bytes)
+            && let Some(_booking) = self.disk.book_compaction(disk_bytes, 0)
         {
             self.env.engines.log.reclaim()?;
         }
