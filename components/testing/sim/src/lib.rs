@@ -37,6 +37,7 @@ pub mod check;
 pub mod clients;
 pub mod cluster;
 mod faults;
+mod fronts;
 pub mod history;
 pub mod ledger;
 mod node;

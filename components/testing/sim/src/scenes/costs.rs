@@ -15,13 +15,11 @@ use std::time::Duration;
 
 use apply::build;
 use bytes::Bytes;
-use etcd::{Budget, Config, Error, Front, WatchStream};
+use etcd::{Config, Error, Front, WatchStream};
 use futures::channel::oneshot;
 use futures::future::{join, try_join};
 use futures::{FutureExt, StreamExt, stream};
 use node::serve::Request;
-use observe::metrics::etcd::EtcdMetrics;
-use observe::{LeaseMetrics, Registry};
 use parking_lot::Mutex;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
@@ -34,6 +32,7 @@ use types::{ClusterKind, ColumnFamily, KeyRange, StoreId};
 
 use super::prepare_scene;
 use super::stage::{Played, StagedCluster, require};
+use crate::fronts::{ANY_MEMORY, start_front};
 use crate::node::Endpoint;
 use crate::outcome::{Failure, caught};
 use crate::phases::founding;
@@ -49,7 +48,6 @@ const CALLERS: usize = 3;
 const REQUESTS: usize = 8 * CALLERS;
 const SHORT_TTL_S: i64 = 2;
 const LONG_TTL_S: i64 = 3600;
-const ANY_MEMORY: Budget<'static> = &|_| Ok(());
 
 /// The names of the figures. Calls go to stores, and do not include the polls of watches. Questions ask the
 /// coordinator for timestamps or routes. Appends are the raft messages with entries: two for each write of a log.
@@ -226,8 +224,7 @@ impl StagedCluster<'_> {
     fn costs_at_fronts(&mut self) -> Played<Vec<Cost>> {
         let mut callers = Vec::new();
         for node in 0..self.simulation.world.shape.stores {
-            let server = self.simulation.world.nodes[node].running().and_then(|running| running.server.as_ref());
-            let client = server.expect("each store serves transactions").client();
+            let client = self.client_at(node);
             let store = self.simulation.world.nodes[node].store;
             callers.push(self.at(node, &client, Caller::start(client.clone(), store))?);
         }
@@ -256,19 +253,6 @@ impl StagedCluster<'_> {
             })?);
         }
         Ok(costs)
-    }
-
-    /// Runs a task that must succeed in the process of a store.
-    fn at<T: Send + 'static>(
-        &mut self,
-        node: usize,
-        client: &Client,
-        task: impl Future<Output = Result<T, Error>> + Send + 'static,
-    ) -> Played<T> {
-        let (sender, receiver) = oneshot::channel();
-        client.host().spawn(task.map(|result| drop(sender.send(result))));
-        self.simulation.world.run(node, true, |_, _| {})?;
-        self.run("a request", receiver.map(|result| result.expect("no store ends")).boxed())
     }
 }
 
@@ -324,8 +308,7 @@ impl Caller {
             level: Arc::new(types::level::NEWEST.into()),
             spans: Default::default(),
         };
-        let metrics = (EtcdMetrics::new(&Registry::new(), store), LeaseMetrics::new(&Registry::new(), store));
-        let front = Front::start(&client, config, metrics, observe::discard_logger());
+        let front = start_front(&client, config);
         front.put(put(format!("{:02}/first", store.0 - 1), 0), ANY_MEMORY).await?;
         let leases = try_join(grant(&front, LONG_TTL_S), grant(&front, LONG_TTL_S)).await?.into();
         Ok(Arc::new(Self { client, front, leases, seen: AtomicI64::new(0), contest: Mutex::default() }))

@@ -4,9 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use etcd::{Budget, Config, Front};
-use observe::metrics::etcd::EtcdMetrics;
-use observe::{LeaseMetrics, Registry};
+use etcd::{Config, Front};
 use proto::etcdserverpb::{DeleteRangeRequest, PutRequest};
 use rights::{Change, Key, QUOTA_EXCEEDED, Secret};
 use txn::TxnOptions;
@@ -14,6 +12,7 @@ use types::{KeyRange, StoreId, level};
 
 use super::stage::{Played, StagedCluster, require};
 use crate::check::txn::value_of;
+use crate::fronts::{ANY_MEMORY, start_front};
 use crate::node::txn::quotas::{self, Quotas};
 use crate::observation::key_leases::RECORDS;
 use crate::setup::shape::CLUSTER;
@@ -25,7 +24,6 @@ pub(super) const LIFE_TIME: Duration = Duration::from_secs(8);
 const PROMISE: Duration = Duration::from_secs(23);
 
 const SECOND: Duration = Duration::from_secs(1);
-const ANY_MEMORY: Budget<'static> = &|_| Ok(());
 
 /// So short that a value lies in its version. Beside long values, GC never rests.
 const VALUE_BYTES: usize = 200;
@@ -80,9 +78,7 @@ impl StagedCluster<'_> {
             level: Arc::new(level::NEWEST.into()),
             ..Config::default()
         };
-        let registry = Registry::new();
-        let metrics = (EtcdMetrics::new(&registry, config.store), LeaseMetrics::new(&registry, config.store));
-        let front = Front::start(&self.client, config, metrics, observe::discard_logger());
+        let front = start_front(&self.client, config);
         let started = front.clone();
         self.run("the start of a front", Box::pin(async move { started.sync().await }))?;
         Ok(front)

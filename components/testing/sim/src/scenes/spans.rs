@@ -9,8 +9,6 @@ use etcd::{Config, Error, Front, SpanBounds};
 use futures::StreamExt;
 use futures::channel::mpsc::{UnboundedSender, unbounded};
 use mvcc::Request;
-use observe::metrics::etcd::EtcdMetrics;
-use observe::{LeaseMetrics, Registry};
 use parking_lot::Mutex;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{
@@ -25,6 +23,7 @@ use super::feeds::lasting;
 use super::requests::prewrite;
 use super::stage::{MOMENT, Played, StagedCluster, require};
 use crate::check::txn::TxnEvent;
+use crate::fronts;
 use crate::observation::Event;
 use crate::observation::etcd::{EtcdEvent, VALUE_BYTES};
 use crate::setup::shape::CLUSTER;
@@ -54,8 +53,7 @@ fn start_front(stage: &StagedCluster<'_>, store: u64, spans: SpanBounds) -> (Fro
         spans,
         ..Config::default()
     };
-    let metrics = (EtcdMetrics::new(&Registry::new(), store), LeaseMetrics::new(&Registry::new(), store));
-    (Front::start(&client, config, metrics, observe::discard_logger()), tap)
+    (fronts::start_front(&client, config), tap)
 }
 
 fn value(number: u64) -> Bytes {

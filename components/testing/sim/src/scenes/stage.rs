@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use engine::memory::MemOptions;
+use futures::FutureExt;
+use futures::channel::oneshot;
 use layer::{BoxFuture, Call};
 use mvcc::{Answer, Command, Request, key};
 use parking_lot::Mutex;
@@ -103,7 +105,7 @@ impl<'a> StagedCluster<'a> {
     pub(super) fn pass(&mut self, time: Duration) -> Played {
         let end = self.simulation.world.now + time;
         self.simulation.world.plan(time, Happening::WakeClients);
-        self.until("time passes", |simulation| simulation.world.now >= end)
+        self.within(time + BOUND, "time passes", |simulation| simulation.world.now >= end)
     }
 
     /// Starts a task. No time passes.
@@ -123,10 +125,33 @@ impl<'a> StagedCluster<'a> {
         Ok(pending.0.lock().take().expect("the task has ended"))
     }
 
+    /// A new client in the process of a store.
+    pub(super) fn client_at(&self, node: usize) -> Client {
+        let server = self.simulation.world.nodes[node].running().and_then(|running| running.server.as_ref());
+        server.expect("the store serves transactions").client()
+    }
+
+    /// Runs a task that must succeed in the process of a store, with [that store's client](Self::client_at).
+    pub(super) fn at<T: Send + 'static, E: Debug + Send + 'static>(
+        &mut self,
+        node: usize,
+        client: &Client,
+        task: impl Future<Output = Result<T, E>> + Send + 'static,
+    ) -> Played<T> {
+        let (sender, receiver) = oneshot::channel();
+        client.host().spawn(task.map(|result| drop(sender.send(result))));
+        self.simulation.world.run(node, true, |_, _| {})?;
+        self.run("a request", receiver.map(|result| result.expect("no store ends")).boxed())
+    }
+
     /// Runs a task that may take long.
-    pub(super) fn run_within(&mut self, bound: Duration, what: &str, task: BoxFuture<'static, ()>) -> Played {
+    pub(super) fn run_within<T>(&mut self, bound: Duration, what: &str, task: BoxFuture<'static, T>) -> Played<T>
+    where
+        T: Send + 'static,
+    {
         let pending = self.spawn(task)?;
-        self.within(bound, what, |_| pending.0.lock().is_some())
+        self.within(bound, what, |_| pending.0.lock().is_some())?;
+        Ok(pending.0.lock().take().expect("the task has ended"))
     }
 
     /// Runs a task that must succeed.

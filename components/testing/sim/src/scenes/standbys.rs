@@ -4,9 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use etcd::{Budget, Config, Front};
-use observe::metrics::etcd::EtcdMetrics;
-use observe::{LeaseMetrics, Registry};
+use etcd::{Config, Front};
 use proto::etcdserverpb::{KeyValue, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest};
 use proto::kvrpcpb::PrewriteRequest;
 use standby::Options;
@@ -18,12 +16,12 @@ use super::requests::{commit, prewrite};
 use super::sites::{Both, Sites, audit, with_sites};
 use super::stage::{MOMENT, Played, StagedCluster, require};
 use crate::faults::{self, Fault};
+use crate::fronts::{ANY_MEMORY, start_front};
 use crate::node::txn::shared::key_leases;
 use crate::world::transactions::excuse_transactions;
 
 const SECOND: Duration = Duration::from_secs(1);
 const TTL: Duration = Duration::from_secs(8);
-const ANY_MEMORY: Budget<'static> = &|_| Ok(());
 
 pub(super) async fn put(client: &Client, key: &'static str) -> Result<(), Error> {
     let put = |txn: Transaction| async move {
@@ -76,9 +74,7 @@ impl Sites<'_> {
             checks_role: true,
             ..Config::default()
         };
-        let registry = Registry::new();
-        let metrics = (EtcdMetrics::new(&registry, config.store), LeaseMetrics::new(&registry, config.store));
-        Front::start(&self.stages[site].client, config, metrics, observe::discard_logger())
+        start_front(&self.stages[site].client, config)
     }
 }
 

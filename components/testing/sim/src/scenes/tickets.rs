@@ -5,9 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use etcd::{Budget, Config, Error, Front};
-use observe::metrics::etcd::EtcdMetrics;
-use observe::{LeaseMetrics, Registry};
+use etcd::{Config, Error, Front};
 use proto::etcdserverpb::compare::CompareTarget;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{
@@ -21,10 +19,10 @@ use types::{StoreId, level};
 use super::actors::{Mishap, Tap};
 use super::requests::{commit, mutation, prewrite};
 use super::stage::{MOMENT, Pending, Played, StagedCluster, require};
+use crate::fronts::{ANY_MEMORY, start_front};
 use crate::observation::etcd::VALUE_BYTES;
 use crate::setup::shape::CLUSTER;
 
-const ANY_MEMORY: Budget<'static> = &|_| Ok(());
 const NEVER: Duration = Duration::from_secs(3600);
 
 /// A front, and the tap on its connections.
@@ -62,9 +60,7 @@ impl StagedCluster<'_> {
             level: Arc::new(level.into()),
             ..Config::default()
         };
-        let registry = Registry::new();
-        let metrics = (EtcdMetrics::new(&registry, config.store), LeaseMetrics::new(&registry, config.store));
-        let front = Front::start(&client, config, metrics, observe::discard_logger());
+        let front = start_front(&client, config);
         let started = front.clone();
         self.run("the start of a front", Box::pin(async move { started.sync().await }))?;
         Ok(Actor { front, tap })

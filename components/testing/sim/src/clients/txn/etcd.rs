@@ -6,13 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use etcd::{Budget, Config, Error, Front, SpanBounds, WatchStream};
+use etcd::{Config, Error, Front, SpanBounds, WatchStream};
 use futures::channel::mpsc::{UnboundedSender, unbounded};
 use futures::future::{join, join_all};
 use futures::{FutureExt, StreamExt};
 use layer::unless;
-use observe::metrics::etcd::EtcdMetrics;
-use observe::{LeaseMetrics, Registry};
 use proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::etcdserverpb::request_op::Request;
@@ -29,6 +27,7 @@ use types::{KeyRange, StoreId, level, successor};
 use super::clients::TxnClients;
 use super::user::User;
 use crate::check::txn::TxnEvent;
+use crate::fronts::{ANY_MEMORY, start_front};
 use crate::node::txn::mix::Job;
 use crate::observation::etcd::{EtcdEvent, VALUE_BYTES};
 use crate::setup::shape::CLUSTER;
@@ -41,7 +40,6 @@ const ELECTION: &str = "leader";
 const MUTEX: &str = "mutex";
 /// About the time of a transaction.
 const MOMENT: Duration = Duration::from_millis(20);
-const ANY_MEMORY: Budget<'static> = &|_| Ok(());
 
 pub(super) fn add_to(clients: &mut TxnClients) {
     for place in 1..=PROCESSES {
@@ -86,8 +84,7 @@ async fn work(user: Arc<User>, place: u64) {
         level: Arc::new(if user.one_in(6) { 0 } else { level::NEWEST }.into()),
         spans: SpanBounds { most: user.pick(&[1, 2, 4]), period: user.pick(&[5, 20, 500]) * MOMENT },
     };
-    let metrics = (EtcdMetrics::new(&Registry::new(), store), LeaseMetrics::new(&Registry::new(), store));
-    let front = Front::start(&user.client, config, metrics, observe::discard_logger());
+    let front = start_front(&user.client, config);
     let client = &Client { user, front, place };
     // Errors are part of a disturbed run.
     let task = |kind: u64| async move {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use backup::{BackupError, BackupOptions, ClusterAccess, FollowEvent, FollowOptions, MemoryFolder, Run};
 use bytes::Bytes;
-use etcd::{Budget, Front};
+use etcd::Front;
 use parking_lot::Mutex;
 use proto::etcdserverpb::{DeleteRangeRequest, PutRequest};
 use txn::{Client, Error, Protocol, Transaction};
@@ -15,6 +15,7 @@ use super::SECOND;
 use super::keys::{Keys, PAUSE, is_disk_full};
 use crate::chance::Dice;
 use crate::clients::txn::follower::Clock;
+use crate::fronts::ANY_MEMORY;
 use crate::node::txn::shared::key_leases;
 use crate::scenes::sites::{Both, Process, Sites};
 use crate::scenes::stage::Played;
@@ -29,8 +30,6 @@ pub(super) const ETCD_PREFIX: &str = "app/";
 const ETCD_KEYS: u64 = 40;
 const ETCD_VALUE_BYTES: usize = 8 << 10;
 pub(super) const ETCD_BYTES: u64 = ETCD_KEYS * ETCD_VALUE_BYTES as u64;
-
-const ANY_MEMORY: Budget<'static> = &|_| Ok(());
 
 /// What the application's processes have seen.
 #[derive(Default)]
