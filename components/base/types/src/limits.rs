@@ -30,5 +30,9 @@ pub const INITIAL_LOG_INDEX: u64 = 5;
 /// See [`INITIAL_LOG_INDEX`].
 pub const INITIAL_LOG_TERM: u64 = 5;
 
+/// The free bytes that a store needs for each byte of an incoming snapshot. If the snapshot lies over old data or
+/// tombstones, a compaction rewrites it as a whole.
+pub const SPACE_PER_SNAPSHOT_BYTE: u64 = 2;
+
 /// Most new regions of one split.
 pub const MAX_SPLIT_REGIONS: usize = 256;

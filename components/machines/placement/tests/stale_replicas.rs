@@ -56,7 +56,9 @@ fn a_replica_without_space_for_its_snapshot_moves_to_a_new_store() {
 
 #[test]
 fn a_replica_stays_if_it_would_not_fit_again() {
-    assert_eq!(replicas_after(&mut bench(35), 20), 2);
+    // With the reserve, the store would use 80 and 82 % of its disk. `low-space-ratio` is 0.8.
+    assert_eq!(replicas_after(&mut bench(35), 7), 1);
+    assert_eq!(replicas_after(&mut bench(36), 20), 2);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //! replica that is behind, if it has no space for the snapshot (B5).
 
 use types::Peer;
+use types::limits::SPACE_PER_SNAPSHOT_BYTE;
 
 use super::{PeerIds, Verdict};
 use crate::checker::obstacle::Obstacle;
@@ -10,9 +11,6 @@ use crate::operator::members::Members;
 use crate::plan::candidates::{Context, Unfit};
 use crate::table::{RegionReport, StoreState};
 
-/// A snapshot needs so many times its size, because the store may have to compact it.
-const SNAPSHOT_FACTOR: u64 = 2;
-
 /// Looks at a region whose members are as they should be. It is fine as it is while no store has enough free space.
 pub(super) fn check(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_>) -> Verdict {
     shed(context, region, ids).or_else(|| drop_stale(context, region))
@@ -20,8 +18,14 @@ pub(super) fn check(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_
 
 fn shed(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_>) -> Verdict {
     for peer in region.voters() {
-        let must_leave = |on: &&StoreState| context.is_shedding(on) || cannot_catch_up(region, peer, on);
-        let Some(from) = context.cluster.store(peer.store_id).filter(must_leave) else { continue };
+        let Some(from) = context.cluster.store(peer.store_id) else { continue };
+        let name = if context.is_shedding(from) {
+            "shed-replica"
+        } else if cannot_catch_up(region, peer, from) {
+            "move-lagging-replica"
+        } else {
+            continue;
+        };
         // The peer on the full store may be behind, because its store refuses entries.
         if !are_others_healthy(context, region, peer) {
             continue;
@@ -32,7 +36,6 @@ fn shed(context: Context<'_>, region: &RegionReport, ids: PeerIds<'_>) -> Verdic
             true => context.check_no_worse(rule, &others, from, to),
             false => Err(Unfit::LowOnSpace),
         };
-        let name = if context.is_shedding(from) { "shed-replica" } else { "move-lagging-replica" };
         match context.best_store(region, &others, check) {
             Ok(to) => return context.move_peer(region, peer, to.id, name, Priority::Medium, ids),
             Err(unfit) if unfit.is_limit() => return Verdict::Waits(Obstacle::NoStore(unfit)),
@@ -61,9 +64,9 @@ fn drop_stale(context: Context<'_>, region: &RegionReport) -> Verdict {
 fn cannot_catch_up(region: &RegionReport, peer: Peer, store: &StoreState) -> bool {
     region.is_pending(peer.id)
         && region.down_seconds(peer.id).is_none()
-        && store
-            .load
-            .is_some_and(|load| load.capacity_bytes > 0 && load.available_bytes <= SNAPSHOT_FACTOR * region.bytes())
+        && store.load.is_some_and(|load| {
+            load.capacity_bytes > 0 && load.available_bytes <= SPACE_PER_SNAPSHOT_BYTE * region.bytes()
+        })
 }
 
 fn are_others_healthy(context: Context<'_>, region: &RegionReport, peer: Peer) -> bool {

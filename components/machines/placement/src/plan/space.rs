@@ -55,12 +55,8 @@ impl Context<'_> {
     /// old.
     pub(crate) fn takes_shed(&self, store: &StoreState, bytes: u64) -> bool {
         let used = store.used_bytes().saturating_add(self.controller.influence(store.id).adding_bytes + bytes);
-        self.leaves_margin(used, store.capacity_bytes())
-    }
-
-    fn leaves_margin(&self, used_bytes: u64, capacity_bytes: u64) -> bool {
         let most_percent = self.config.low_space_percent.saturating_sub(SHEDDING_MARGIN_PERCENT);
-        u128::from(used_bytes) * 100 <= u128::from(capacity_bytes) * u128::from(most_percent)
+        !exceeds(used, most_percent, store.capacity_bytes())
     }
 
     /// Whether a store's files are far larger than its regions are at their leaders, and the store would take replicas
@@ -68,8 +64,8 @@ impl Context<'_> {
     pub(crate) fn has_stale_data(&self, store: StoreId, load: &StoreLoad) -> bool {
         let stale = load.data_bytes.saturating_sub(self.cluster.counts(store).bytes);
         let used = load.capacity_bytes.saturating_sub(load.available_bytes);
-        u128::from(stale) * 100 > u128::from(load.capacity_bytes) * u128::from(STALE_PERCENT)
-            && self.leaves_margin(used.saturating_sub(stale), load.capacity_bytes)
+        exceeds(stale, STALE_PERCENT, load.capacity_bytes)
+            && !exceeds(used.saturating_sub(stale), self.config.low_space_percent, load.capacity_bytes)
     }
 
     /// Whether it is time for a store with stale data to drop one more replica.
@@ -79,6 +75,10 @@ impl Context<'_> {
             && self.controller.influence(store.id).removing == 0
             && self.controller.recent().removals_within(self.now, DROP_PAUSE, store.id).next().is_none()
     }
+}
+
+fn exceeds(bytes: u64, percent: u64, capacity_bytes: u64) -> bool {
+    u128::from(bytes) * 100 > u128::from(capacity_bytes) * u128::from(percent)
 }
 
 fn is_nearly_full(store: &StoreState, used_bytes: u64, low_space_percent: u64) -> bool {

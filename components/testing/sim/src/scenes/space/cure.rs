@@ -263,7 +263,9 @@ impl Story {
         });
         self.await_service(sites, "the standby catches up", |_, _| copy.has_ended())?;
         self.await_service(sites, "the log backup catches up", |story, _| story.application.seen.lock().saved >= goal)?;
-        self.cured_at = self.cured_at + STALE_TIME;
+        if self.cure != Cure::Servers {
+            self.cured_at = self.cured_at + STALE_TIME;
+        }
         self.await_service(sites, "health finds no problem", |_, sites| {
             sites.stages.iter().all(|stage| oversight::space::problems(&stage.simulation.world).is_empty())
         })?;
