@@ -1,5 +1,7 @@
 //! A hold ends when its owner makes no progress, and an operator's removal is final (K14, W14).
 
+use std::path::Path;
+
 use serde_json::Value;
 
 use crate::standby::parsed;
@@ -48,6 +50,19 @@ fn a_running_watch_and_a_running_log_backup_stop_when_their_holds_are_removed() 
 
 #[test]
 fn the_hold_of_a_log_backup_runs_down_while_its_folder_is_full() {
+    remove_the_hold_of_a_stuck_log_backup(|_| {});
+}
+
+#[test]
+fn a_log_backup_that_cannot_read_its_folder_notices_the_removal_of_its_hold() {
+    remove_the_hold_of_a_stuck_log_backup(|folder| {
+        std::fs::rename(folder, folder.with_file_name("away")).unwrap();
+        std::fs::write(folder, "").unwrap();
+    });
+}
+
+/// Fills the disk of a log backup. `before_removal` gets the backup's folder.
+fn remove_the_hold_of_a_stuck_log_backup(before_removal: fn(&Path)) {
     if let Err(error) = enter_namespace() {
         println!("skipped: small disks cannot be mounted here: {error}");
         return;
@@ -66,9 +81,7 @@ fn the_hold_of_a_log_backup_runs_down_while_its_folder_is_full() {
         follower.wait_for("the follower begins again");
         // The follower begins again each two seconds.
         let name = await_hold(&cluster, DAY_SECONDS - 6).await;
-        // The follower must notice the removal also if it cannot read its folder.
-        std::fs::rename(&folder, disk.join("away")).unwrap();
-        std::fs::write(&folder, "").unwrap();
+        before_removal(&folder);
         cluster.ctl(&["hold", "remove", &name]).unwrap();
         // With this status, the package's service does not start the follower again.
         let (status, said) = follower.end();

@@ -22,7 +22,7 @@ use types::{Growth, Instant, Timestamp, planted};
 
 use crate::backlog::Backlog;
 use crate::form::Form;
-use crate::run::{Goal, READ_AGAIN_PAUSE, Run};
+use crate::run::{Goal, READ_AGAIN_PAUSE, Run, is_reached};
 use crate::sets::Set;
 use crate::site::{Error, Result, is_taken};
 
@@ -73,7 +73,7 @@ impl Run<'_> {
         let mut trial = Trial { first_set: None, next_at: host.now(), pause: IDLE_PERIOD };
         loop {
             self.fold_until_there_is_space(&mut trial, goal).await?;
-            if is_taken(self.catch_up(goal).await)? {
+            if is_reached(goal) || is_taken(self.catch_up(goal).await)? {
                 return Ok(());
             }
             trial.first_set = None;
@@ -86,7 +86,7 @@ impl Run<'_> {
     async fn catch_up(&self, goal: Option<Goal<'_>>) -> Result<()> {
         let present = self.primary.client.timestamp().await?;
         let mut sets = self.read_from_checkpoint(Order::Commit).await?;
-        while !self.has_reached(present) && !goal.is_some_and(|is_reached| is_reached()) {
+        while !self.has_reached(present) && !is_reached(goal) {
             self.apply(sets.next(ready(())).await?, Growth::Grows).await?;
         }
         Ok(())
@@ -126,7 +126,7 @@ impl Run<'_> {
         let mut sets = self.read_from_checkpoint(order).await?;
         let mut backlog = Backlog::new(Form::new(&self.primary.client));
         let mut next_write = host.now();
-        while !goal.is_some_and(|is_reached| is_reached()) {
+        while !is_reached(goal) {
             backlog.add(sets.next(ready(())).await?, standby).await?;
             if backlog.memory() > self.standby.options.part_bytes {
                 return Ok(End::TooLarge);

@@ -41,6 +41,11 @@ const SYNC_WAITS: &str = "the full sync waits, because the disks of this standby
 /// Returns whether a command has followed the primary far enough.
 pub(crate) type Goal<'a> = &'a (dyn Fn() -> bool + Sync);
 
+/// A run without a goal goes on for ever.
+pub(crate) fn is_reached(goal: Option<Goal<'_>>) -> bool {
+    goal.is_some_and(|goal| goal())
+}
+
 pub(crate) struct Run<'a> {
     pub(crate) standby: &'a Standby<'a>,
     pub(crate) owner: Owner<'a>,
@@ -221,7 +226,7 @@ impl<'a> Run<'a> {
 
     /// Applies the primary's changes until `goal` is reached, or without a goal for ever.
     pub(crate) async fn follow(&self, mut sets: Sets<'a>, goal: Option<Goal<'_>>) -> Result<()> {
-        let is_enough = || goal.is_some_and(|is_reached| is_reached());
+        let is_enough = || is_reached(goal);
         while !is_taken(self.stream(sets, &is_enough).await)? {
             Box::pin(self.follow_on_full_disks(goal)).await?;
             if is_enough() {

@@ -35,10 +35,11 @@ impl Snapshots {
         manifest: Bytes,
     ) -> Result<Reception, Refusal> {
         let offer = Offer { announced, from_store, manifest, free_bytes: self.disk.for_incoming() };
-        let reception = self.incoming.receptions.offer(&offer, self.env.clock.now());
+        let reception =
+            self.incoming.receptions.offer(&offer, self.env.clock.now()).map_err(|error| error.refusal())?;
         // From now on the snapshot's bytes count as used.
         self.disk.refresh();
-        reception.map_err(|error| error.refusal())
+        Ok(reception)
     }
 
     /// Drops the interrupted receptions that have waited too long for their senders.

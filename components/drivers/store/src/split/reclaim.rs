@@ -37,8 +37,8 @@ const HOLLOW_BYTES: RangeInclusive<u64> = 1 << 20..=1 << 30;
 /// gone.
 const LIVING_PER_DELETED: u64 = 2;
 
-/// A pass begins no further check after it has read or compacted so many bytes.
-const BYTES_PER_PASS: u64 = 256 << 20;
+/// A pass begins no further work after it has read or compacted so many bytes, because splits wait meanwhile.
+pub(super) const BYTES_PER_PASS: u64 = 256 << 20;
 
 /// What a compaction counts at least: it rewrites whole files.
 const LEAST_COMPACTION_BYTES: u64 = 16 << 20;

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use slog::warn;
 use types::{Instant, KeyRange, RegionId};
 
+use super::reclaim::BYTES_PER_PASS;
 use crate::env::Env;
 use crate::handle::StoreHandle;
 use crate::regions::flow::Counters;
@@ -23,9 +24,6 @@ const TIME_SHARE: u32 = 20;
 
 /// The weight of a region's deletes is halved at most so often, so that a large delete still comes first.
 const MAX_HALVINGS: u32 = 10;
-
-/// A pass begins no further compaction after it has compacted so many bytes, because splits wait meanwhile.
-const BYTES_PER_PASS: u64 = 256 << 20;
 
 /// A region with deletes whose space may not be free yet. The region may have split or ended since.
 pub(super) struct Deleted {

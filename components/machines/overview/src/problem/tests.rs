@@ -1145,6 +1145,16 @@ fn both_clusters_tell_the_lag_of_a_standby() {
 }
 
 #[test]
+fn a_standby_that_is_behind_names_its_full_disks() {
+    let standby = Some(crate::collection::Standby { lag_seconds: Some(61), silent_seconds: 1, is_consistent: true });
+    let mut poll = Poll { standby, ..collecting(|_, _| {}) };
+    poll.probes.answers.values_mut().for_each(|answer| answer.disk_full = true);
+    let found = lasting(&poll);
+    let behind = found.problems.iter().find(|problem| problem.kind == Kind::StandbyBehind).unwrap();
+    assert!(behind.text.contains("Its disks are full") && !behind.text.contains("wait for it"), "{}", behind.text);
+}
+
+#[test]
 fn a_log_backup_stays_a_problem_after_the_end_of_its_hold() {
     let hold = Barrier {
         name: "raftyard-hold-backup/7f".to_owned(),
