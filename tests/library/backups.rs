@@ -281,7 +281,7 @@ fn a_backup_copies_the_other_ranges_and_waits_for_a_running_transaction() {
     });
 }
 
-/// Takes no file before a moment.
+/// Takes no file before a moment, and gives only the manifest.
 struct Late(MemoryFolder, Host<Mvcc>, raftyard::layer::Instant);
 
 impl Late {
@@ -305,7 +305,12 @@ impl Folder for Late {
     }
 
     fn get<'a>(&'a self, file: &'a str, bytes: usize) -> Stored<'a, Bytes> {
-        self.0.get(file, bytes)
+        Box::pin(async move {
+            if file != "manifest.jsonl" {
+                self.1.executor().sleep_until(self.2).await;
+            }
+            self.0.get(file, bytes).await
+        })
     }
 
     fn put<'a>(&'a self, file: &'a str, content: Bytes) -> Stored<'a, ()> {
@@ -326,6 +331,16 @@ fn a_backup_keeps_its_versions_while_it_waits_for_its_folder() {
         };
         join(node.store().backup(&folder, BackupOptions::default()), overwrite).await.0.unwrap();
         assert_eq!(values(&folder.0), "old old old old old old");
+    });
+}
+
+#[test]
+fn a_comparison_keeps_its_versions_while_it_waits_for_its_folder() {
+    with_accounts(|node| async move {
+        let folder = Late::new(&node, 120 * SECOND);
+        node.store().backup(&folder.0, BackupOptions::default()).await.unwrap();
+        node.store().import(ACCOUNTS.map(|account| Record::new(account, "new"))).await.unwrap();
+        assert_eq!(node.store().compare_backup(&folder, None).await.unwrap().pairs, ACCOUNTS.len() as u64);
     });
 }
 

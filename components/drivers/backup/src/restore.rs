@@ -8,7 +8,7 @@ use futures::TryStreamExt;
 use futures::future::OptionFuture;
 use futures::lock::Mutex;
 use layer::in_parallel;
-use txn::LeaseRecords;
+use txn::{LeaseRecords, LongRead};
 use types::range::copied;
 use types::{ClusterKind, ColumnFamily, KeyRange, KeySet, Timestamp, successor};
 
@@ -205,17 +205,24 @@ pub async fn compare(
     let wrong_kind = BackupError::WrongKind { backup: backup.header().kind, cluster: cluster.kind() };
     let at = at.or(backup.span().map(|span| *span.end())).ok_or(wrong_kind)?;
     let oldest = retry(|| client.safe_points()).await?.txn.max(retry(|| client.birth()).await?);
-    if !(oldest..=retry(|| client.timestamp()).await?).contains(&at) {
-        return Err(BackupError::Usage(format!(
+    let missing = || {
+        BackupError::Usage(format!(
             "this cluster does not have the timestamp {at}: its history begins at {oldest}; compare the newest time \
              of a log backup, or a full backup right after it is made"
-        )));
+        ))
+    };
+    if !(oldest..=retry(|| client.timestamp()).await?).contains(&at) {
+        return Err(missing());
     }
     let mut comparison = Restore {
         compared_at: Some(at),
         ..Restore::new(cluster, backup, scratch, Pace::new(&*cluster.regions, None)?)
     };
-    comparison.by_parts(backup.header().range.clone(), Some(at), SET_BYTES, progress).await
+    // Reading a long log can take more than the life time of old versions.
+    let barrier = retry(|| LongRead::at(client, at)).await?.ok_or_else(missing)?;
+    let compared = comparison.by_parts(backup.header().range.clone(), Some(at), SET_BYTES, progress).await;
+    barrier.end().await;
+    compared
 }
 
 /// A key that the cluster has in a range.

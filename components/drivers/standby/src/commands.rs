@@ -253,7 +253,7 @@ impl Standby<'_> {
             return Err(Error::Refused("this standby is not consistent yet: wait for its replicator".to_owned()));
         };
         let primary = self.primary_of(&record).await?;
-        let Some(theirs) = LongRead::resumable(&primary.client, Some(checkpoint)).await? else {
+        let Some(theirs) = LongRead::at(&primary.client, checkpoint).await? else {
             return Err(Error::broken("the primary no longer has the checkpoint"));
         };
         let verified = Mutex::new(Verified { checkpoint, ..Verified::default() });

@@ -52,6 +52,14 @@ impl LongRead {
         Self::open(client, None, BARRIER_TTL).await
     }
 
+    /// Like `begin`, for a read at an earlier timestamp. Returns `None` if the safe point has passed that timestamp.
+    ///
+    /// # Errors
+    /// When the oracle does not answer within the timeout.
+    pub async fn at(client: &Client, earlier: Timestamp) -> Result<Option<Self>, Error> {
+        Self::open(client, Some(earlier), BARRIER_TTL).await?.unless_too_old().await
+    }
+
     /// Like `begin`, for a read that may be interrupted and resumed. It takes a new timestamp, or continues at the
     /// timestamp of an `earlier` run. Returns `None` if the safe point has passed that earlier timestamp.
     ///
@@ -59,20 +67,27 @@ impl LongRead {
     /// When the oracle does not answer within the timeout.
     pub async fn resumable(client: &Client, earlier: Option<Timestamp>) -> Result<Option<Self>, Error> {
         let read = Self::open(client, earlier, LONGEST_TTL).await?;
-        // Check after the barrier is set. Otherwise the safe point could pass the timestamp between the check and the
-        // barrier.
-        if earlier.is_some() && read.cluster.safe_points().await?.txn > read.timestamp {
-            read.end().await;
+        if earlier.is_some() { read.unless_too_old().await } else { Ok(Some(read)) }
+    }
+
+    /// This check comes after the barrier is set. Otherwise the safe point could pass the timestamp between the check
+    /// and the barrier.
+    async fn unless_too_old(self) -> Result<Option<Self>, Error> {
+        if self.cluster.safe_points().await?.txn > self.timestamp {
+            self.end().await;
             return Ok(None);
         }
-        Ok(Some(read))
+        Ok(Some(self))
     }
 
     async fn open(client: &Client, earlier: Option<Timestamp>, longest_ttl: Duration) -> Result<Self, Error> {
         let cluster = client.cluster().clone();
         let first = cluster.timestamp().await?;
         let at = earlier.unwrap_or(first);
-        let mut barrier = Barrier { name: name_of(at), at, age: first.since(at), longest_ttl };
+        // Only a resumed read takes over the barrier of another run.
+        let is_resumable = longest_ttl > BARRIER_TTL;
+        let name = name_of(if is_resumable { at } else { first });
+        let mut barrier = Barrier { name, at, age: first.since(at), longest_ttl };
         let set = cluster.oracle().barrier(&barrier.name, at, barrier.ttl(Duration::ZERO)).await;
         let denial = set.err().map(Error::from).filter(Error::is_denied);
         let is_denied = denial.is_some();
@@ -84,7 +99,7 @@ impl LongRead {
         let timestamp = barrier.at;
         // The timestamp has changed, so give the barrier of a resumable read a name that contains the final timestamp.
         // A resumed run knows only that timestamp, and must find the barrier to remove it.
-        if longest_ttl > BARRIER_TTL
+        if is_resumable
             && timestamp != at
             && !is_denied
             && cluster.oracle().barrier(&name_of(timestamp), timestamp, BARRIER_TTL).await.is_ok()

@@ -49,6 +49,28 @@ fn the_barrier_of_a_dead_process_expires() {
 }
 
 #[test]
+fn a_read_at_an_old_timestamp_has_a_short_barrier_of_its_own() {
+    let mut world = World::with(&[], GcConfig { life_time: 4 * SECOND, walks: true, ..Default::default() });
+    let client = world.client.clone();
+    let backup = world.run(LongRead::resumable(&client, None)).unwrap().unwrap();
+    let at = backup.timestamp();
+    world.pass(200 * SECOND);
+    world.run(backup.leave());
+    let read = world.run(LongRead::at(&client, at)).unwrap().unwrap();
+    world.run(read.end());
+    world.pass(170 * SECOND);
+    assert!(safe_point(&world) <= at, "the barrier of the interrupted backup stays");
+
+    // The process of this read dies at once.
+    let _read = world.run(LongRead::at(&client, at)).unwrap().unwrap();
+    world.shared.forget_new_tasks();
+    world.pass(55 * SECOND);
+    assert!(safe_point(&world) <= at);
+    world.pass(10 * SECOND);
+    assert!(world.run(LongRead::at(&client, at)).unwrap().is_none());
+}
+
+#[test]
 fn only_a_later_range_delete_that_removes_keys_of_the_range_is_noticed() {
     let (mut world, read) = begin();
     let client = world.client.clone();
