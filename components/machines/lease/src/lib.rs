@@ -18,7 +18,7 @@
 //!
 //! This crate must never read a clock or send a message. The store hands in ticks, the time and the messages.
 //!
-//! Reading order: `promise`, `reach`, `signal`, `neighbours`, `clocks`, `position`, `window`, `room`.
+//! Reading order: `promise`, `reach`, `signal`, `neighbours`, `clocks`, `position`, `window`, `room`, `turns`.
 //! `tests/exhaustive.rs` tries all short schedules.
 
 mod clocks;
@@ -28,6 +28,7 @@ mod promise;
 mod reach;
 mod room;
 mod signal;
+mod turns;
 mod window;
 
 pub use clocks::{Clocks, Reading, TOLERANCE_MS, Time};
@@ -37,4 +38,5 @@ pub use promise::{Life, Promise, PromiseNumber, Support};
 pub use reach::{MAX_NAMED_STORES, Reach};
 pub use room::{Accounts, BOOKED_PER_BYTE, FileBooking, LockedAccounts, Room, Shortage};
 pub use signal::{Denial, LivenessHeartbeat, LivenessResponse, MAX_QUESTIONS, Question, Readiness, Signal, SignalKind};
+pub use turns::{MemberDisk, Turn};
 pub use window::{SendPermit, Urgency, Windows};

@@ -14,6 +14,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use parking_lot::{Mutex, MutexGuard};
 use types::{Growth, StoreId, planted};
 
+use crate::turns::{MemberDisk, Turn, Turns, WaitingWrite};
+
 /// The bytes that one byte of an entry books. Each engine writes it to a table and compacts that table, and the old
 /// files stay until the new ones are complete.
 pub const BOOKED_PER_BYTE: u64 = 8;
@@ -107,6 +109,7 @@ struct State {
     neighbours: u64,
     /// The share that each neighbour has told last, and what was booked there since.
     shares: BTreeMap<StoreId, (Room, u64)>,
+    turns: Turns,
 }
 
 impl State {
@@ -125,8 +128,14 @@ impl State {
 
 impl Default for Accounts {
     fn default() -> Self {
-        let state =
-            State { measured: Room::ENDLESS, files: 0, largest_entry_bytes: 0, neighbours: 0, shares: BTreeMap::new() };
+        let state = State {
+            measured: Room::ENDLESS,
+            files: 0,
+            largest_entry_bytes: 0,
+            neighbours: 0,
+            shares: BTreeMap::new(),
+            turns: Turns::default(),
+        };
         Self {
             booked: AtomicU64::new(0),
             ample_below: AtomicU64::new(u64::MAX),
@@ -172,6 +181,11 @@ impl Accounts {
     #[inline]
     pub fn has_shares(&self) -> bool {
         self.has_shares.load(Ordering::Relaxed)
+    }
+
+    /// Whether a large write may have to wait for room, on the own disk or at a neighbour.
+    pub fn may_delay_writes(&self) -> bool {
+        self.is_short() || self.has_shares()
     }
 
     /// Books entries on the own disk if its room is ample. Otherwise the caller must [`lock`](Self::lock) the accounts.
@@ -262,6 +276,25 @@ impl LockedAccounts<'_> {
         share.map(|(share, booked)| share.check(*booked, growth, bytes))
     }
 
+    /// Whether a booking of so many bytes would take the room that an earlier turn could have at a disk now. A write
+    /// may overtake if the room holds both, and also while the earlier one must wait for a flush anyway.
+    pub fn displaces_earlier_turn(&self, turn: &Turn, disk: MemberDisk, bytes: u64) -> bool {
+        let account = || match disk {
+            MemberDisk::Own => Some((self.state.room(), self.accounts.booked.load(Ordering::Relaxed))),
+            MemberDisk::Neighbour(store) => self.state.shares.get(&store).copied(),
+        };
+        let Some(first) = self.state.turns.first_before(turn, disk) else { return false };
+        account().is_some_and(|(room, booked)| {
+            let passes_beside = |booked| room.check(booked, first.growth, first.bytes).is_ok();
+            passes_beside(booked) && !passes_beside(booked + cost_of(bytes))
+        })
+    }
+
+    /// Notes the disks for which the first write of a region waits.
+    pub fn wait(&mut self, turn: &mut Turn, disks: impl IntoIterator<Item = MemberDisk>, growth: Growth, bytes: u64) {
+        self.state.turns.wait(turn, disks, WaitingWrite { growth, bytes });
+    }
+
     /// Whether entries fit the own room, without the exception for an idle account.
     pub fn has_left(&self, growth: Growth, bytes: u64) -> bool {
         self.state.room().fits(self.accounts.booked.load(Ordering::Relaxed), growth, bytes)
@@ -333,6 +366,28 @@ mod tests {
         assert_eq!([150, 1].map(|bytes| book(&accounts, Growth::Frees, bytes)), [Ok(()), Err(Shortage::Passing)]);
         accounts.end_bookings(150);
         assert_eq!(book(&accounts, Growth::Ends, 1_000), Ok(()), "an end is never refused");
+    }
+
+    #[test]
+    fn no_write_takes_the_room_of_a_region_that_has_waited_longer() {
+        let accounts = accounts(ROOM);
+        let [mut first, mut second, newcomer] = [(); 3].map(|()| Turn::default());
+        let displaces = |turn: &Turn, bytes| accounts.lock().displaces_earlier_turn(turn, MemberDisk::Own, bytes);
+        accounts.lock().book(100);
+        accounts.lock().wait(&mut first, [MemberDisk::Own], Growth::Frees, 60);
+        accounts.lock().wait(&mut second, [MemberDisk::Own], Growth::Ends, 100);
+        assert!(!displaces(&newcomer, 20), "the first region waits for a flush anyway");
+
+        accounts.end_bookings(100);
+        accounts.lock().wait(&mut first, [MemberDisk::Own], Growth::Frees, 60);
+        assert!(!displaces(&first, 60) && displaces(&second, 100));
+        assert!(!displaces(&newcomer, 40) && displaces(&newcomer, 41));
+
+        accounts.lock().wait(&mut first, [MemberDisk::Neighbour(NEIGHBOUR)], Growth::Frees, 60);
+        assert!(!displaces(&second, 100), "the first region now waits for another disk");
+        assert!(displaces(&newcomer, 21));
+        drop(second);
+        assert!(!displaces(&newcomer, 100));
     }
 
     #[test]

@@ -5,7 +5,7 @@
 //! that falls behind may never catch up. Any other member protects its own disk: see `entry_space.rs`.
 
 use engine::DiskUsage;
-use lease::{LockedAccounts, Shortage};
+use lease::{LockedAccounts, MemberDisk, Shortage, Turn};
 use types::{Growth, Peer, RequestError, planted};
 
 use super::{Health, grows};
@@ -27,6 +27,8 @@ struct Demand<'a> {
     health: &'a Health,
     /// `None` for a peer without a store around it.
     accounts: Option<LockedAccounts<'a>>,
+    /// The region's place among those that wait for room.
+    turn: &'a mut Turn,
     growth: Growth,
     bytes: u64,
     has_quorum_with_space: bool,
@@ -42,12 +44,13 @@ impl Health {
         proposal: &Proposal,
         bytes: u64,
         is_first: bool,
+        turn: &mut Turn,
     ) -> Result<Booking, RequestError> {
         let has_ample_room = || core.accounts().is_none_or(|all| !all.has_shares() && all.book_if_ample(bytes));
         if is_first && !self.is_any_disk_full(core) && has_ample_room() {
             return Ok(Booking::Made);
         }
-        self.book_at_members(core, proposal, bytes, is_first)
+        self.book_at_members(core, proposal, bytes, is_first, turn)
     }
 
     #[cold]
@@ -57,6 +60,7 @@ impl Health {
         proposal: &Proposal,
         bytes: u64,
         is_first: bool,
+        turn: &mut Turn,
     ) -> Result<Booking, RequestError> {
         // The coordinator's records are bounded, and no transaction can end without its timestamps (C1).
         if core.descriptor().is_system() || planted!("growth-on-full-disk") {
@@ -70,6 +74,7 @@ impl Health {
             health: self,
             has_quorum_with_space: self.has_quorum_with_space(core),
             accounts: core.accounts().map(lease::Accounts::lock),
+            turn,
             growth,
             bytes,
             has_put,
@@ -78,6 +83,9 @@ impl Health {
             demand.book();
             Ok(Booking::Made)
         } else if demand.may_fit_later() {
+            if is_first {
+                demand.wait();
+            }
             Ok(Booking::Waits)
         } else {
             Err(demand.refusal())
@@ -94,6 +102,10 @@ impl Demand<'_> {
         member.id == self.core.peer().id
     }
 
+    fn disk_of(&self, member: &Peer) -> MemberDisk {
+        if self.is_leader(member) { MemberDisk::Own } else { MemberDisk::Neighbour(member.store_id) }
+    }
+
     /// Why a member's disk does not take the write now.
     fn shortage(&self, member: &Peer) -> Option<Shortage> {
         let usage = self.health.usage_of(self.core, member.id);
@@ -105,10 +117,18 @@ impl Demand<'_> {
             false => accounts.check_at(member.store_id, self.growth, self.bytes),
         });
         match checked {
-            Some(checked) => checked.err(),
+            Some(Ok(())) => self.must_yield_at(member).then_some(Shortage::Passing),
+            Some(Err(shortage)) => Some(shortage),
             // A store of an earlier release tells no room, but its messages say whether its disk is spent.
             None => (self.growth == Growth::Frees && usage == DiskUsage::Spent).then_some(Shortage::Lasting),
         }
+    }
+
+    /// Whether the write would take the room of a region that has waited longer.
+    fn must_yield_at(&self, member: &Peer) -> bool {
+        let displaces =
+            |all: &LockedAccounts<'_>| all.displaces_earlier_turn(self.turn, self.disk_of(member), self.bytes);
+        self.accounts.as_ref().is_some_and(displaces) && !planted!("regions-take-no-turns")
     }
 
     /// Whether the leader would send the write's entry to a member.
@@ -147,6 +167,14 @@ impl Demand<'_> {
         accounts.book(self.bytes);
         for member in self.members().iter().filter(|member| self.gets_entry(member)) {
             accounts.book_at(member.store_id, self.bytes);
+        }
+    }
+
+    fn wait(&mut self) {
+        let awaited = self.members().iter().filter(|member| self.shortage(member) == Some(Shortage::Passing));
+        let disks = Vec::from_iter(awaited.map(|member| self.disk_of(member)));
+        if let Some(accounts) = &mut self.accounts {
+            accounts.wait(self.turn, disks, self.growth, self.bytes);
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use lease::Accounts;
+use lease::{Accounts, Turn};
 use raft::ReadState;
 use types::{Instant, Peer, RequestError, Uptime};
 
@@ -28,7 +28,8 @@ impl Region {
     pub(super) fn on_propose(&mut self, proposal: Box<Proposal>, effects: &mut Vec<Effect>) {
         self.note_demand(effects);
         let is_first = !self.has_unbooked_writes();
-        match (self.check_and_book(&proposal, is_first), &mut self.leader) {
+        // A write that must wait gets its region's turn in the next tick.
+        match (self.check_and_book(&proposal, is_first, &mut Turn::default()), &mut self.leader) {
             (Ok((Booking::Made, bytes)), Some(leader)) => leader.requests.gather(proposal, bytes),
             (Ok((Booking::Waits, bytes)), Some(leader)) => leader.requests.unbooked.push(proposal, bytes),
             (Ok(_), None) => unreachable!("only a leader accepts a write"),
@@ -39,18 +40,19 @@ impl Region {
     /// One tick passed. The writes that wait for room pass all their checks again, the oldest first (D18).
     pub(super) fn tick_unbooked(&mut self, effects: &mut Vec<Effect>) {
         let Some(leader) = &mut self.leader else { return };
-        leader.requests.unbooked.tick();
+        let mut turn = leader.requests.unbooked.tick();
         let most_ticks = self.core.election_timeouts(UNBOOKED_TIMEOUTS);
         while let Some(write) = self.leader.as_mut().and_then(|leader| leader.requests.unbooked.pop()) {
-            let checked = self.check_and_book(&write.proposal, true);
+            let checked = self.check_and_book(&write.proposal, true, &mut turn);
             let requests = &mut self.leader.as_mut().expect("a check ends no leadership").requests;
             let error = match checked {
                 Ok((Booking::Made, bytes)) => {
                     requests.gather(write.proposal, bytes);
+                    turn = Turn::default();
                     continue;
                 }
                 Ok((Booking::Waits, _)) if requests.unbooked.age_of(&write) < most_ticks => {
-                    return requests.unbooked.put_back(write);
+                    return requests.unbooked.put_back(write, turn);
                 }
                 Ok((Booking::Waits, _)) => NO_ROOM,
                 Err(error) => error,
@@ -73,13 +75,18 @@ impl Region {
 
     /// Also returns the bytes that the write takes in an entry. A client with a stale route hears that first. The
     /// booking comes last, because nothing may refuse a write after it.
-    fn check_and_book(&self, proposal: &Proposal, is_first: bool) -> Result<(Booking, u64), RequestError> {
+    fn check_and_book(
+        &self,
+        proposal: &Proposal,
+        is_first: bool,
+        turn: &mut Turn,
+    ) -> Result<(Booking, u64), RequestError> {
         let Some(leader) = &self.leader else { return Err(self.core.not_leader()) };
         check_header(&self.core, &self.range, &proposal.header)?;
         let bytes = check_write(&self.core, proposal)?;
         self.check_capacity()?;
         leader.requests.check_uncommitted(&self.core, bytes)?;
-        Ok((leader.health.book(&self.core, proposal, bytes, is_first)?, bytes))
+        Ok((leader.health.book(&self.core, proposal, bytes, is_first, turn)?, bytes))
     }
 
     fn check_capacity(&self) -> Result<(), RequestError> {

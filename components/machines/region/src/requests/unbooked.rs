@@ -4,6 +4,7 @@
 
 use std::collections::VecDeque;
 
+use lease::Turn;
 use types::Instant;
 
 use crate::contract::Proposal;
@@ -23,6 +24,8 @@ pub(crate) struct Unbooked {
     writes: VecDeque<UnbookedWrite>,
     bytes: u64,
     ticks: u32,
+    /// The region's place among the store's waiting regions. It outlasts a write that has waited in vain.
+    turn: Turn,
 }
 
 impl Unbooked {
@@ -38,9 +41,10 @@ impl Unbooked {
         self.bytes
     }
 
-    /// One tick passed.
-    pub(crate) fn tick(&mut self) {
+    /// One tick passed. Returns the region's turn, which ends unless it is [put back](Self::put_back).
+    pub(crate) fn tick(&mut self) -> Turn {
         self.ticks = self.ticks.wrapping_add(1);
+        std::mem::take(&mut self.turn)
     }
 
     /// For how many ticks a write has waited.
@@ -69,7 +73,8 @@ impl Unbooked {
     }
 
     /// Lets the write that was taken out last go on waiting.
-    pub(crate) fn put_back(&mut self, write: UnbookedWrite) {
+    pub(crate) fn put_back(&mut self, write: UnbookedWrite, turn: Turn) {
+        self.turn = turn;
         self.bytes += write.bytes;
         self.writes.push_front(write);
     }
