@@ -7,6 +7,9 @@ use std::fmt;
 pub enum RefusalKind {
     /// Not now: a bound is reached, or the disk is full. The same snapshot may be offered again later.
     Later,
+    /// Like `Later`. The disk has space for the region, but not for the compaction of so large a snapshot. The sender
+    /// should split the region (D18).
+    LaterOrSmaller,
     /// Not at all: the receiver has no use for a snapshot of this region, or not for this one. Raft decides what is
     /// next.
     Unwanted,
@@ -27,6 +30,7 @@ impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let advice = match self.kind {
             RefusalKind::Later => "offer it again later",
+            RefusalKind::LaterOrSmaller => "split the region, or offer it again later",
             RefusalKind::Unwanted => "it is not wanted",
             RefusalKind::Damaged => "build another one",
         };

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use observe::metrics::{SnapshotOutcome, SnapshotPhase, SnapshotRefusal};
 use types::Instant;
 
-use crate::answer::Answer;
+use crate::answer::{Answer, Refusal, RefusalKind};
 use crate::build::BuiltSnapshot;
 use crate::chunk::Chunk;
 use crate::rate::RateLimiter;
@@ -46,6 +46,7 @@ pub struct Delivery {
     stream_began: Option<(Instant, u64)>,
     /// `None` once it was delivered.
     transfer: Option<Transfer>,
+    ask_for_split: Option<Box<dyn FnOnce() + Send>>,
 }
 
 impl Delivery {
@@ -62,7 +63,20 @@ impl Delivery {
         transfer.metrics().size.observe(bytes as f64);
         let sender = Sender::new(snapshot, config);
         let turn = limiter.ready_at(now);
-        Self { sender, limiter, turn, confirmed: Some(now), stream_began: None, transfer: Some(transfer) }
+        Self {
+            sender,
+            limiter,
+            turn,
+            confirmed: Some(now),
+            stream_began: None,
+            transfer: Some(transfer),
+            ask_for_split: None,
+        }
+    }
+
+    /// Sets what is called if the receiver has space only for smaller snapshots of the region.
+    pub fn on_wish_for_split(&mut self, ask_for_split: impl FnOnce() + Send + 'static) {
+        self.ask_for_split = Some(Box::new(ask_for_split));
     }
 
     /// What to offer on each new stream, beside raft's message.
@@ -121,6 +135,10 @@ impl Delivery {
     pub fn answer(&mut self, answer: Answer) -> Result<(), SendError> {
         if matches!(answer, Answer::Verified { .. }) {
             self.confirmed = None;
+        }
+        let wants_split = matches!(answer, Answer::Refused(Refusal { kind: RefusalKind::LaterOrSmaller, .. }));
+        if let Some(ask_for_split) = self.ask_for_split.take_if(|_| wants_split) {
+            ask_for_split();
         }
         let outcome = self.sender.answer(answer);
         if let Some(transfer) = &self.transfer {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use engine::{EngineError, Family, StateEngine};
+use types::limits::SPACE_PER_SNAPSHOT_BYTE;
 use types::{ErrorCode, LogIndex, PeerId, RegionId, StoreId, Term};
 
 use crate::answer::{Answer, Refusal, RefusalKind};
@@ -83,12 +84,13 @@ pub enum ReceiveError {
     },
     /// The store has no space for it.
     #[error(
-        "receiving a snapshot: it has {bytes} bytes, and the store has space for {free_bytes}: free space on the store's disk"
+        "receiving a snapshot: it has {bytes} bytes, and its compaction may need as many again, but the store has \
+         space for {free_bytes}: free space on the store's disk"
     )]
     DiskFull {
         /// Its size.
         bytes: u64,
-        /// What the store takes.
+        /// The available space.
         free_bytes: u64,
     },
     /// A chunk is intact and not one of this snapshot's next.
@@ -155,6 +157,7 @@ impl ReceiveError {
     pub fn refusal(&self) -> Refusal {
         let kind = match self {
             Self::NotAnnounced { .. } | Self::TooLarge { .. } => RefusalKind::Unwanted,
+            Self::DiskFull { bytes, free_bytes } if bytes <= free_bytes => RefusalKind::LaterOrSmaller,
             Self::DiskFull { .. } | Self::Files(_) | Self::Content(ContentError::Files(_)) => RefusalKind::Later,
             Self::Content(ContentError::Engine { source, .. }) if !matches!(source, EngineError::Corruption { .. }) => {
                 RefusalKind::Later
@@ -233,11 +236,12 @@ impl Receiver {
         check_announced(&self.manifest, announced)
     }
 
-    /// Whether its files fit into so many bytes. A disk that is found to be full half-way would be filled again by the
-    /// next try.
+    /// Whether its files and their compaction fit into so many bytes. A disk that is found to be full half-way would be
+    /// filled again by the next try.
     pub(crate) fn check_space(&self, free_bytes: u64) -> Result<(), ReceiveError> {
         let bytes = self.manifest.file_bytes();
-        if bytes > free_bytes { Err(ReceiveError::DiskFull { bytes, free_bytes }) } else { Ok(()) }
+        let fits = bytes <= free_bytes / SPACE_PER_SNAPSHOT_BYTE;
+        if fits { Ok(()) } else { Err(ReceiveError::DiskFull { bytes, free_bytes }) }
     }
 
     /// What it consists of.

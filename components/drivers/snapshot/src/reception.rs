@@ -45,7 +45,7 @@ pub struct Offer {
     pub from_store: StoreId,
     /// Its manifest as it came.
     pub manifest: Bytes,
-    /// How many bytes of files the store has space for.
+    /// The space that the store has for its files and for their compaction.
     pub free_bytes: u64,
 }
 

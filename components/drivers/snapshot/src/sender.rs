@@ -82,7 +82,7 @@ impl SendError {
 
     /// Whether the same snapshot may be offered again, on another stream and after a pause.
     pub const fn may_retry(&self) -> bool {
-        matches!(self, Self::Refused(Refusal { kind: RefusalKind::Later, .. }))
+        matches!(self, Self::Refused(Refusal { kind: RefusalKind::Later | RefusalKind::LaterOrSmaller, .. }))
     }
 }
 

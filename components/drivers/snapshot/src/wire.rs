@@ -55,12 +55,14 @@ impl TryFrom<message::SnapshotChunk> for Chunk {
     }
 }
 
-const KINDS: [(RefusalKind, u32); 3] = [(RefusalKind::Later, 1), (RefusalKind::Unwanted, 2), (RefusalKind::Damaged, 3)];
+/// Release 0.5.0 knows only these three numbers. So a flag tells the first two kinds apart.
+const KINDS: [(RefusalKind, u32); 4] =
+    [(RefusalKind::Later, 1), (RefusalKind::LaterOrSmaller, 1), (RefusalKind::Unwanted, 2), (RefusalKind::Damaged, 3)];
 
 impl From<Refusal> for message::SnapshotRefused {
     fn from(refusal: Refusal) -> Self {
         let number = KINDS.iter().find(|(kind, _)| *kind == refusal.kind).map_or(0, |(_, number)| *number);
-        Self { kind: number, reason: refusal.reason }
+        Self { kind: number, wants_split: refusal.kind == RefusalKind::LaterOrSmaller, reason: refusal.reason }
     }
 }
 
@@ -95,6 +97,7 @@ impl TryFrom<message::SnapshotAnswer> for Answer {
 fn refusal(refused: message::SnapshotRefused) -> Result<Refusal, WireError> {
     let unknown = WireError::Impossible { field: "kind", value: refused.kind.into() };
     let kind = KINDS.iter().find(|(_, number)| *number == refused.kind).ok_or(unknown)?.0;
+    let kind = if kind == RefusalKind::Later && refused.wants_split { RefusalKind::LaterOrSmaller } else { kind };
     let mut reason = refused.reason;
     if let Some(end) = (0..=MAX_REASON_BYTES.min(reason.len())).rev().find(|end| reason.is_char_boundary(*end)) {
         reason.truncate(end);
@@ -117,6 +120,7 @@ mod tests {
             Answer::Again { place: 3, offset: 4 },
             Answer::Received,
             refused(RefusalKind::Later),
+            refused(RefusalKind::LaterOrSmaller),
             refused(RefusalKind::Unwanted),
             refused(RefusalKind::Damaged),
         ];
@@ -130,7 +134,8 @@ mod tests {
         let chunk = message::SnapshotChunk { family: 4, ..Default::default() };
         assert_eq!(Chunk::try_from(chunk), Err(WireError::Impossible { field: "family", value: 4 }));
         assert_eq!(Answer::try_from(message::SnapshotAnswer { kind: None }), Err(WireError::NoAnswer));
-        let refused = |kind, reason: String| Kind::Refused(message::SnapshotRefused { kind, reason });
+        let refused =
+            |kind, reason: String| Kind::Refused(message::SnapshotRefused { kind, reason, wants_split: false });
         let unknown = message::SnapshotAnswer { kind: Some(refused(4, String::new())) };
         assert_eq!(Answer::try_from(unknown), Err(WireError::Impossible { field: "kind", value: 4 }));
         let long = message::SnapshotAnswer { kind: Some(refused(1, "ä".repeat(5000))) };

@@ -112,11 +112,14 @@ fn what_would_fill_the_disk_is_refused_before_it_comes() {
     let (from, to) = (Store::sending(), Store::receiving());
     let delivery = from.delivery(at(0));
     let bytes = from.transfers.list()[0].bytes_total;
-    let enough = Offer { free_bytes: bytes, ..offer(&delivery) };
-    let refused = to.receptions.offer(&Offer { free_bytes: bytes - 1, ..enough.clone() }, at(0)).err().unwrap();
-    assert_eq!(refused.refusal().kind, RefusalKind::Later);
-    assert!(refused.to_string().contains("free space"), "{refused}");
-    assert_eq!(to.transfers.count(Direction::Incoming), 0, "its permit is free again");
+    let enough = Offer { free_bytes: 2 * bytes, ..offer(&delivery) };
+    let smaller = RefusalKind::LaterOrSmaller;
+    for (free_bytes, kind) in [(bytes - 1, RefusalKind::Later), (bytes, smaller), (2 * bytes - 1, smaller)] {
+        let refused = to.receptions.offer(&Offer { free_bytes, ..enough.clone() }, at(0)).err().unwrap();
+        assert_eq!(refused.refusal().kind, kind);
+        assert!(refused.to_string().contains("free space"), "{refused}");
+        assert_eq!(to.transfers.count(Direction::Incoming), 0, "its permit is free again");
+    }
     assert!(to.receptions.offer(&enough, at(0)).is_ok());
 }
 

@@ -444,6 +444,9 @@ pub struct SnapshotRefused {
     /// For people.
     #[prost(string, tag = "2")]
     pub reason: ::prost::alloc::string::String,
+    /// With kind 1: the region would fit the receiver's disk if it came in smaller snapshots.
+    #[prost(bool, tag = "3")]
+    pub wants_split: bool,
 }
 #[cfg(feature = "services")]
 pub mod store_transport_client {

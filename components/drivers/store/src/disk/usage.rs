@@ -264,11 +264,10 @@ impl DiskWatch {
         self.env.config.reserve.of(self.status().capacity)
     }
 
-    /// How many bytes a further incoming snapshot may have. It makes the data grow, so it takes nothing of the reserve.
-    /// It needs its size twice: if it lies over old data or tombstones, a compaction rewrites it as a whole.
+    /// The space for a further incoming snapshot. It makes the data grow, so it takes nothing of the reserve.
     pub(crate) fn for_incoming(&self) -> u64 {
         let status = self.status();
-        if status.capacity == 0 { u64::MAX } else { status.available / 2 }
+        if status.capacity == 0 { u64::MAX } else { status.available }
     }
 
     /// How many bytes passing files may have together, if so many bytes of them are on the disk now. They may take a

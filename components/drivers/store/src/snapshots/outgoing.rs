@@ -123,8 +123,14 @@ impl Snapshots {
         // After the responder exists: dropping it tells raft that the snapshot was not sent.
         let Some(Flight::Built(snapshot, transfer)) = built else { return };
         let now = self.env.clock.now();
-        let delivery =
+        let (weak, bytes) = (Arc::downgrade(self), snapshot.manifest().file_bytes());
+        let mut delivery =
             Delivery::begin(snapshot, transfer, self.outgoing.limiter.clone(), self.env.config.snapshots.send, now);
+        delivery.on_wish_for_split(move || {
+            if let Some(snapshots) = weak.upgrade() {
+                snapshots.split_for_receiver(region, bytes);
+            }
+        });
         self.env.carrier.carry(Shipment { to: to.store_id, message, delivery, outcome });
     }
 }

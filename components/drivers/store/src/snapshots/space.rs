@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use lease::FileBooking;
 use observe::metrics::SnapshotPhase;
 use snapshot::{Direction, TransferStatus};
+use types::limits::SPACE_PER_SNAPSHOT_BYTE;
 use types::{RegionId, planted};
 
 use super::Snapshots;
@@ -51,6 +52,13 @@ impl Snapshots {
             _ => 0,
         };
         bytes == 0 || bytes + self.bytes_in_flight(Direction::Incoming, of_others) <= self.disk.for_passing_files(0)
+    }
+
+    /// A receiver has space for a region of so many bytes, but not for the compaction of its whole snapshot.
+    pub(super) fn split_for_receiver(&self, region: RegionId, bytes: u64) {
+        if !planted!("no-split-for-receiver") {
+            self.ask_for_split(region, bytes, bytes / SPACE_PER_SNAPSHOT_BYTE);
+        }
     }
 
     /// Has a region of so many bytes split into parts that fit a room. A small region is not split: on a disk without
