@@ -38,8 +38,10 @@ const JUNK_PER_TXN: u64 = 120;
 /// The flood of junk ends after so many refusals in a row.
 const JUNK_REFUSALS: u32 = 10;
 const JUNK_PAUSE: Duration = Duration::from_secs(2);
-/// The operator deletes the junk in so many parts, one after the other.
-const JUNK_PARTS: u64 = 16;
+/// Each key of the junk begins with so many binary digits, so that a prefix can be divided into two halves.
+const JUNK_DIGITS: usize = 12;
+/// The operator begins with the 16 prefixes of so many digits. Each has about a thousand keys.
+const FIRST_PART_DIGITS: usize = 4;
 
 #[derive(Default)]
 struct Ledger {
@@ -48,8 +50,8 @@ struct Ledger {
     receipts: Vec<(String, Duration)>,
     /// An accepted recovery may have lost what was acknowledged between these times.
     forgiven: Option<(Duration, Duration)>,
-    /// The parts of the junk that may exist.
-    junk: BTreeSet<u64>,
+    /// The prefixes under which junk may exist.
+    junk: BTreeSet<String>,
 }
 
 #[derive(Clone)]
@@ -191,11 +193,14 @@ impl Clients {
 
     /// Writes junk until the cluster keeps refusing it.
     pub async fn flood(&self) {
-        self.ledger.lock().unwrap().junk = (0..JUNK_PARTS).collect();
+        self.ledger.lock().unwrap().junk =
+            (0..1 << FIRST_PART_DIGITS).map(|part| format!("junk/{part:0FIRST_PART_DIGITS$b}")).collect();
         let (mut turn, mut refusals) = (0, 0);
         while refusals < JUNK_REFUSALS {
             let pair = |number: u64| {
-                let key = format!("junk/{:02}/{}", number % JUNK_PARTS, base64(noise(!number, JUNK_KEY_BYTES)));
+                // Neighbouring numbers lie in different parts.
+                let place = number.reverse_bits() >> (64 - JUNK_DIGITS);
+                let key = format!("junk/{place:0JUNK_DIGITS$b}/{}", base64(noise(!number, JUNK_KEY_BYTES)));
                 (key, noise(number << 32, JUNK_VALUE_BYTES))
             };
             let body = txn((turn * JUNK_PER_TXN..(turn + 1) * JUNK_PER_TXN).map(pair));
@@ -218,15 +223,20 @@ impl Clients {
         }
     }
 
-    /// Deletes as much junk as the cluster takes.
+    /// Deletes as much junk as the cluster takes. A part is halved if its error asks for smaller ranges.
     pub async fn delete_junk(&self, port: &str) {
-        let parts = self.ledger.lock().unwrap().junk.clone();
-        for part in parts {
-            match self.http.post(port, "/v3/kv/deleterange", with_prefix(&format!("junk/{part:02}/")).to_string()).await
-            {
-                Ok(_) => drop(self.ledger.lock().unwrap().junk.remove(&part)),
-                Err(error) => return self.clock.tell(format_args!("a delete fails: {error}")),
+        let first_part = || self.ledger.lock().unwrap().junk.first().cloned();
+        while let Some(part) = first_part() {
+            let outcome = self.http.post(port, "/v3/kv/deleterange", with_prefix(&part).to_string()).await;
+            let junk = &mut self.ledger.lock().unwrap().junk;
+            if let Err(error) = outcome {
+                self.clock.tell(format_args!("the delete of {part} fails: {error}"));
+                if !error.contains("in smaller ranges") || part.len() == "junk/".len() + JUNK_DIGITS {
+                    return;
+                }
+                junk.extend([format!("{part}0"), format!("{part}1")]);
             }
+            junk.remove(&part);
         }
     }
 }

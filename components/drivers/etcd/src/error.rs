@@ -58,10 +58,10 @@ pub enum Error {
     /// other endpoints.
     #[error("raftyard: this cluster is a standby, and its etcd port serves no keys: use the primary cluster")]
     Standby,
-    /// The timeout of a range's delete on full disks, which take only a few megabytes in a second.
+    /// The timeout of a range's delete beside a nearly full disk, which takes only a few megabytes in a second.
     #[error(
-        "etcdserver: request timed out: the disks are full, and this delete may still take effect; if its keys stay, \
-         delete them in smaller ranges"
+        "etcdserver: request timed out: a disk has little space left, which makes large writes slow; this delete may \
+         still take effect; if its keys stay, delete them in smaller ranges"
     )]
     SlowDelete,
     /// An error about a user, a role or a login. The crate `services`, which handles logins, supplies etcd's gRPC code

@@ -36,7 +36,7 @@ pub async fn txn(context: &Context, request: &TxnRequest, room: &mut Room<'_>) -
     let deletes_range = || check::may_write(request) && check::has_range(request) && !check::may_put(request);
     match run_by_best_way(context, request, room).await {
         Err(Error::NoSpace) if deletes_range() => Err(Error::Exhausted(DELETE_TOO_LARGE.to_owned())),
-        Err(Error::Timeout) if deletes_range() && context.host().scarce_bytes() == Some(0) => Err(Error::SlowDelete),
+        Err(Error::Timeout) if deletes_range() && context.host().may_wait_for_space() => Err(Error::SlowDelete),
         outcome => outcome,
     }
 }

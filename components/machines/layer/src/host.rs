@@ -47,6 +47,10 @@ pub trait Links<L: Layer>: Send + Sync + 'static {
     fn scarce_bytes(&self) -> Option<u64> {
         None
     }
+    /// See [`Host::may_wait_for_space`].
+    fn may_wait_for_space(&self) -> bool {
+        false
+    }
     /// See [`Host::scarce_part`].
     fn scarce_part(&self, _region: RegionId) -> Option<KeyRange> {
         None
@@ -235,6 +239,12 @@ impl<L: Layer> Host<L> {
     #[doc(hidden)]
     pub fn scarce_bytes(&self) -> Option<u64> {
         self.links.scarce_bytes()
+    }
+
+    /// Whether large writes may wait for disk space, at this server or at one with which it shares a region.
+    #[doc(hidden)]
+    pub fn may_wait_for_space(&self) -> bool {
+        self.links.may_wait_for_space()
     }
 
     /// The stored keys of a led region whose garbage must go at once, because their space is scarce. These are all its

@@ -198,6 +198,11 @@ impl StoreHandle {
         (disk.available < disk.capacity / 10).then_some(disk.available)
     }
 
+    /// See [`Host::may_wait_for_space`](layer::Host::may_wait_for_space).
+    pub fn may_wait_for_space(&self) -> bool {
+        self.parts.disk.accounts().may_delay_writes()
+    }
+
     fn call_layer(&self, kind: &str, call: Call<Box<dyn Work>>, budget: Option<Arc<dyn MemoryBudget>>) {
         let region = call.header.region_id;
         // The layer may run on this thread. Its panic would leave latches held for ever.

@@ -76,6 +76,10 @@ impl Links<Mvcc> for StoreLinks {
         self.store.scarce_bytes()
     }
 
+    fn may_wait_for_space(&self) -> bool {
+        self.store.may_wait_for_space()
+    }
+
     fn scarce_part(&self, region: RegionId) -> Option<KeyRange> {
         self.store.scarce_part(region)
     }

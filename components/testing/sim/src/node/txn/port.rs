@@ -256,6 +256,10 @@ impl Links<Mvcc> for Port {
         self.store.as_ref()?.1.upgrade()?.scarce_bytes()
     }
 
+    fn may_wait_for_space(&self) -> bool {
+        self.store.as_ref().and_then(|(_, store)| store.upgrade()).is_some_and(|store| store.may_wait_for_space())
+    }
+
     fn scarce_part(&self, region: types::RegionId) -> Option<KeyRange> {
         self.store.as_ref()?.1.upgrade()?.scarce_part(region)
     }
