@@ -521,12 +521,18 @@ scenes! {
     deletes_meet_a_smaller_follower: 0;
     // Deletes leave no room for GC (D18).
     deletes_go_on_under_a_hold: 0;
+    // One busy region takes all the room (D18).
+    regions_take_turns_on_full_disks: 0;
     // A booking ends before its flush (D18).
     deletes_wait_in_large_memtables: 0;
     // Regions that cannot be sent are split without end (D18).
     a_server_joins_spent_disks: 0;
     // The compaction of an installed snapshot does not fit (D18).
     a_disk_fills_under_a_snapshot: 0;
+    // A receiver refuses a region for ever, although it has space for it (D18).
+    a_snapshot_fits_only_once: 0;
+    // A range's delete times out without advice, because the front's own disk has space (D18).
+    a_range_is_deleted_as_its_errors_advise: 0;
     // No snapshot fits a full disk, so new servers get no region (D18).
     servers_join_full_disks: 0;
     // One story. `make sim-space` plays many.

@@ -87,6 +87,12 @@ bugs! {
     deletes_in_the_last_eighth: "frees-take-last-eighth", "D18", Calm in deletes_go_on_under_a_hold,
         "Deletes may take the part of the reserve that is for GC and for the ends of locks.",
         &[NO_SPACE];
+    regions_without_turns: "regions-take-no-turns", "D18", Calm in regions_take_turns_on_full_disks,
+        "The region that asks first after a flush takes the room, however long another one has waited.",
+        &[("scene", "must not wait for all writes")];
+    no_split_for_a_receiver: "no-split-for-receiver", "D18", Calm in a_snapshot_fits_only_once,
+        "A leader does not split a region whose receiver has space only for smaller snapshots.",
+        &[("scene", "puts that need the follower")];
     splits_without_a_floor: "splits-without-floor", "D18", Calm in a_server_joins_spent_disks,
         "A region whose snapshot does not fit is split, however small it is.",
         &[("scene", "must end at a floor")];

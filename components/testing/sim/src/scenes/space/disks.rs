@@ -1,6 +1,8 @@
 //! One cluster whose disks are full, and one cure.
 
-use futures::future::join_all;
+use std::pin::pin;
+
+use futures::future::{Either, join_all, select};
 use txn::Protocol;
 use txn::watch::Hold;
 use types::Timestamp;
@@ -87,6 +89,31 @@ pub(in crate::scenes) fn deletes_go_on_under_a_hold(stage: &mut StagedCluster<'_
     stage.delete_long_keys(Protocol::OnePhase)
 }
 
+/// Eight clients keep deletes waiting in one region. A client of the other region must get its share of the room.
+pub(in crate::scenes) fn regions_take_turns_on_full_disks(stage: &mut StagedCluster<'_>) -> Played {
+    stage.give_disks([DISK_BYTES; 6]);
+    stage.open_hosted()?;
+    let [left, right] = ["a/", "x/"].map(|prefix| Keys { prefix, commit: Protocol::OnePhase, ..LONG_KEYS });
+    [left, right].into_iter().try_for_each(|keys| stage.lead(keys.prefix, 0))?;
+    stage.pass(SETTLING_TIME)?;
+    for (busy, other) in [(left, right), (right, left)] {
+        stage.crowd(&[0, 1, 2], JUST_FULL);
+        stage.pass(2 * SECOND)?;
+        let client = stage.client.clone();
+        let deletes = async move {
+            let crowd = join_all((0..8).map(|at| busy.delete(client.clone(), at * 100..(at + 1) * 100)));
+            let lone = async {
+                client.host().sleep(SECOND / 2).await;
+                other.delete(client.clone(), 0..56).await;
+            };
+            matches!(select(pin!(crowd), pin!(lone)).await, Either::Right(_))
+        };
+        let is_served = stage.run_within(PROMISED_TIME, "the deletes", Box::pin(deletes))?;
+        require(is_served, "a region must not wait for all writes of another one", other.prefix)?;
+    }
+    Ok(())
+}
+
 /// Memtables have a least size, so on a tiny disk they are a large part of the reserve. No measurement sees their data.
 pub(in crate::scenes) fn deletes_wait_in_large_memtables(stage: &mut StagedCluster<'_>) -> Played {
     stage.give_disks([48 * DISK_BYTES; 6]);
@@ -133,6 +160,24 @@ pub(in crate::scenes) fn a_disk_fills_under_a_snapshot(stage: &mut StagedCluster
         "a put that needs the follower",
         Box::pin(LARGE_VALUES.put(stage.client.clone(), 0..1)),
     )
+}
+
+/// A follower has missed the puts of a region, and its disk has space for one and a half times that region.
+pub(in crate::scenes) fn a_snapshot_fits_only_once(stage: &mut StagedCluster<'_>) -> Played {
+    const VALUES: u64 = 90;
+    stage.open_with_keys([DISK_BYTES; 6], LARGE_VALUES, 1)?;
+    stage.lead("a/", 0)?;
+    stage.turn_off(2);
+    stage.run_within(PROMISED_TIME, "more puts", Box::pin(LARGE_VALUES.put(stage.client.clone(), 1..VALUES)))?;
+    stage.pass(SETTLING_TIME)?;
+    let space = VALUES * LARGE_VALUES.value_bytes as u64 * 3 / 2;
+    let disk = &stage.simulation.world.nodes[2].disk;
+    disk.set_foreign_bytes(DISK_BYTES - DISK_BYTES / 10 - space);
+    stage.turn_on(2)?;
+    stage.pass(COPY_TIME / 2)?;
+    stage.turn_off(1);
+    let puts = Keys { value_bytes: 1, ..LARGE_VALUES }.put(stage.client.clone(), 0..VALUES);
+    stage.run_within(PROMISED_TIME, "puts that need the follower", Box::pin(puts))
 }
 
 /// Three empty servers join three full ones, each of whose regions is larger than the reserve.

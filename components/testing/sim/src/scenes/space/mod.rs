@@ -1,12 +1,14 @@
 //! Scenes of full disks (D18), at [a small scale](crate::setup::scale). The disks take space as RocksDB does, so a
 //! store that books too little meets ENOSPC, and the checker `opening` reports that.
 //!
-//! Reading order: this file, `keys`, `disks`, `standbys`; then `application` and `cure`, which play a whole story.
+//! Reading order: this file, `keys`, `disks`, `ranges`, `standbys`; then `application` and `cure`, which play a whole
+//! story.
 
 mod application;
 mod cure;
 mod disks;
 mod keys;
+mod ranges;
 mod standbys;
 
 use std::time::Duration;
@@ -15,6 +17,7 @@ use engine::Disk;
 
 pub(super) use self::cure::full_sites_are_cured;
 pub(super) use self::disks::*;
+pub(super) use self::ranges::a_range_is_deleted_as_its_errors_advise;
 pub(super) use self::standbys::*;
 use super::stage::{Played, StagedCluster};
 use crate::oversight;
@@ -43,13 +46,20 @@ impl StagedCluster<'_> {
         world.moves_are_over = false;
     }
 
-    /// Other programs fill some disks, until so many hundredths of each reserve are left.
+    /// Other programs fill some disks, until so many hundredths of each reserve are left. They also leave
+    /// what a large backlog of compactions has added to a reserve.
     fn crowd(&mut self, nodes: &[usize], percent: u64) {
         let world = &self.simulation.world;
-        for disk in nodes.iter().map(|node| &world.nodes[*node].disk) {
+        let reserve = world.shape.store.reserve;
+        for node in nodes.iter().map(|node| &world.nodes[*node]) {
+            let store = node.running().expect("the store runs").stepper.handle();
+            let engines = store.engines();
+            let backlog = engines.log.compaction_bytes() + engines.state.compaction_bytes();
+            let disk = &node.disk;
             disk.set_foreign_bytes(0);
             let space = disk.space().expect("the disk has an end");
-            let left = world.shape.store.reserve.of(space.capacity) * percent / 100;
+            let usual = reserve.of(space.capacity);
+            let left = usual * percent / 100 + reserve.with_backlog(space.capacity, backlog) - usual;
             disk.set_foreign_bytes(space.available + disk.reserved() - left);
         }
     }
