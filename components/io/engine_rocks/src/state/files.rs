@@ -164,7 +164,7 @@ struct Listed {
 }
 
 impl FileList {
-    fn get(&self, db: &DB) -> Result<Arc<Vec<LiveFile>>> {
+    pub(super) fn get(&self, db: &DB) -> Result<Arc<Vec<LiveFile>>> {
         let version =
             |of: &ColumnFamily| family_property(db, family(db, (*of).into()), properties::CURRENT_SUPER_VERSION_NUMBER);
         let versions = ColumnFamily::ALL.iter().map(version).sum();

@@ -17,6 +17,7 @@ mod reader;
 mod shape;
 mod snapshot;
 mod sst;
+mod steps;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -45,6 +46,7 @@ use self::reader::RocksFileReader;
 use self::shape::Shapes;
 use self::snapshot::SharedSnapshot;
 use self::sst::RocksSstWriter;
+use self::steps::LargestStep;
 use crate::config::{MEMTABLES_PER_COMPACTION, StateEngineConfig};
 use crate::data_files::RocksFiles;
 use crate::database::Database;
@@ -75,6 +77,7 @@ pub struct RocksStateEngine {
     /// For each column family, the options of a file that is written to be ingested.
     file_options: [(Family, Arc<Options>); FAMILIES.len()],
     file_list: FileList,
+    largest_step: LargestStep,
     manifest: ManifestNotes,
     flushing: Mutex<()>,
     config: StateEngineConfig,
@@ -132,6 +135,7 @@ impl RocksStateEngine {
             snapshots: SharedSnapshot::default(),
             file_options: FAMILIES.map(|of| (of, Arc::new(options::file(keys, of, config)))),
             file_list: FileList::default(),
+            largest_step: LargestStep::default(),
             manifest: ManifestNotes::begin(path, &logger),
             flushing: Mutex::default(),
             config: config.clone(),
@@ -310,6 +314,7 @@ impl StateEngine for RocksStateEngine {
     fn adapt(&self) {
         self.snapshots.retire();
         self.filters.lock().adapt(&self.db, &self.config, &self.logger);
+        self.largest_step.adapt(&self.db, &self.file_list);
         self.shapes.lock().note_written(self.options.get_ticker_count(Ticker::BytesWritten), &self.config);
         self.shapes.lock().adapt(&self.db, &self.config, &self.logger);
         let is_low_on_space = self.shapes.lock().is_low_on_space;
@@ -346,8 +351,8 @@ impl StateEngine for RocksStateEngine {
         let step = self
             .families()
             .map(|family| step_bytes(&self.db, family, MEMTABLES_PER_COMPACTION * self.config.memtable_bytes))
-            .max();
-        backlog.sum::<u64>() + step.unwrap_or(0) + further + self.collector.backlog_bytes()
+            .fold(self.largest_step.bytes(), u64::max);
+        backlog.sum::<u64>() + step + further + self.collector.backlog_bytes()
     }
 
     fn start_compaction_bytes(&self) -> u64 {
