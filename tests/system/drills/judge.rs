@@ -119,7 +119,8 @@ impl Judge {
 
     pub fn note_act(&mut self, choice: &Choice, outcome: Result<(), String>, now: Duration) -> Result<(), Failure> {
         let Choice { problem, act } = choice;
-        self.last_event = now;
+        // An act may take minutes, such as the deletes on full disks.
+        (self.last_event, self.last_busy) = (now, now);
         self.whole = Streak::default();
         // The cluster may have changed between the advice and the command. So the first refusal is forgiven.
         if let Err(said) = outcome
