@@ -11,6 +11,13 @@ use crate::open_files;
 /// RocksDB's levels; its default.
 const LEVELS: i32 = 7;
 
+/// A manifest gets a record for each flush and compaction. RocksDB replaces it when it is twice as large as its list of
+/// the living files, but not below this size. By default it would grow to 1 GiB, in space that nobody has booked (D18).
+const LEAST_MANIFEST_BYTES: usize = 256 << 10;
+
+/// A manifest takes its space in steps of this size. The default of 4 MiB is more than the room of a small, full disk.
+const MANIFEST_STEP_BYTES: usize = 64 << 10;
+
 /// The kind of file system that a directory lies on, as `statfs` numbers it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct FileSystem(u32);
@@ -28,6 +35,9 @@ impl FileSystem {
 pub(crate) fn database(background_jobs: u32, file_system: FileSystem, logger: &Logger) -> Options {
     // RocksDB allocates more than it writes to a file, and btrfs never takes the rest back.
     let mut options = with(Options::default(), &format!("allow_fallocate={}", file_system != FileSystem::BTRFS));
+    options = with(options, "max_manifest_space_amp_pct=100");
+    options.set_max_manifest_file_size(LEAST_MANIFEST_BYTES);
+    options.set_manifest_preallocation_size(MANIFEST_STEP_BYTES);
     options.create_if_missing(true);
     options.create_missing_column_families(true);
     // Damage is reported, never skipped (D15).
@@ -73,7 +83,8 @@ pub(crate) fn column_family(mut options: Options, memtable_bytes: u64, table: &B
     options
 }
 
-/// Sets an option for which the crate has no setter.
+/// Sets an option for which the crate has no setter. Call it before a logger is set: the result would not keep the
+/// logger's callback alive.
 pub(crate) fn with(mut options: Options, setting: &str) -> Options {
     options.get_options_from_string(setting).expect("RocksDB knows this option")
 }
@@ -138,10 +149,37 @@ pub(crate) fn info_logger(logger: Logger) -> InfoLogger {
 mod tests {
     #![allow(clippy::unwrap_used)]
 
+    use std::os::unix::fs::MetadataExt;
+
+    use engine::conformance::sample::batch;
+    use engine::{StateEngine, StateRead};
     use rocksdb::{ColumnFamilyDescriptor, DB};
     use slog::{Discard, o};
+    use types::ColumnFamily;
 
     use super::*;
+    use crate::{RocksStateEngine, StateEngineConfig};
+
+    /// A full disk is flushed every few seconds, for as long as it stays full.
+    #[test]
+    fn many_flushes_leave_a_small_manifest() {
+        let directory = tempfile::tempdir().unwrap();
+        let config = StateEngineConfig::default();
+        let open = || RocksStateEngine::open(directory.path(), &config, Logger::root(Discard, o!())).unwrap();
+        let engine = open();
+        // Each record of the manifest has a table's first and last key.
+        let key = "k".repeat(8 << 10);
+        for number in 0..100 {
+            batch(&engine, |batch| batch.put(ColumnFamily::Default, key.clone(), number.to_string()));
+            engine.flush().unwrap();
+        }
+        drop(engine);
+        let files = directory.path().read_dir().unwrap().map(Result::unwrap);
+        let manifests = files.filter(|file| file.file_name().to_string_lossy().starts_with("MANIFEST-"));
+        let bytes: u64 = manifests.map(|file| file.metadata().unwrap().blocks() * 512).sum();
+        assert!((1..1 << 20).contains(&bytes), "{bytes}");
+        assert_eq!(open().get(ColumnFamily::Default.into(), key.as_bytes()).unwrap().unwrap(), "99");
+    }
 
     #[test]
     fn files_are_preallocated_except_on_btrfs() {

@@ -251,6 +251,7 @@ mod tests {
         assert_eq!(shapes(), [Large, LargeMemtables, LargeMemtables, LargeMemtables]);
 
         engine.db.wait_for_compact(&WaitForCompactOptions::default()).unwrap();
+        engine.adapt();
         let before = engine.compaction_bytes();
         fill(&engine, 16);
         assert!(engine.compaction_bytes() >= before + 12 * MEMTABLE, "the flush of a large memtable needs space (D18)");
