@@ -56,6 +56,11 @@ pub(crate) fn level_bytes(db: &DB, family: &ColumnFamily, levels: impl RangeBoun
     table.lines().filter_map(bytes_of).sum()
 }
 
+/// The free bytes of the database's disk, or the largest number if they are unknown.
+pub(crate) fn free_bytes(db: &DB) -> u64 {
+    rustix::fs::statvfs(db.path()).map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize))
+}
+
 /// The size of the files in a directory whose names have an ending.
 pub(crate) fn file_bytes(directory: &Path, ending: &str) -> u64 {
     let Ok(files) = directory.read_dir() else { return 0 };

@@ -178,6 +178,10 @@ impl RocksStateEngine {
         self.families().map(|family| level0_files(&self.db, family)).max().unwrap_or(0)
     }
 
+    fn watch_steps(&self) {
+        self.largest_step.adapt(&self.db, &self.file_list, MEMTABLES_PER_COMPACTION * self.config.memtable_bytes);
+    }
+
     fn families(&self) -> impl Iterator<Item = &ColumnFamily> {
         FAMILIES.into_iter().filter_map(|of| self.db.cf_handle(of.name()))
     }
@@ -287,6 +291,7 @@ impl StateEngine for RocksStateEngine {
         }
         let ingested = files::ingest(&self.db, files, || self.flush());
         self.snapshots.retire();
+        self.watch_steps();
         ingested.map(drop)
     }
 
@@ -314,7 +319,7 @@ impl StateEngine for RocksStateEngine {
     fn adapt(&self) {
         self.snapshots.retire();
         self.filters.lock().adapt(&self.db, &self.config, &self.logger);
-        self.largest_step.adapt(&self.db, &self.file_list);
+        self.watch_steps();
         self.shapes.lock().note_written(self.options.get_ticker_count(Ticker::BytesWritten), &self.config);
         self.shapes.lock().adapt(&self.db, &self.config, &self.logger);
         let is_low_on_space = self.shapes.lock().is_low_on_space;

@@ -1,4 +1,5 @@
-//! Snapshots and iterators by RocksDB's C interface. The crate `rocksdb` cannot ask for an iterator that reads no blob.
+//! Snapshots, iterators and suggested compactions by RocksDB's C interface. The crate `rocksdb` cannot ask for an
+//! iterator that reads no blob, and suggests no compaction.
 
 use std::ffi::{CStr, c_char};
 use std::marker::PhantomData;
@@ -240,6 +241,17 @@ unsafe fn set_upper_bound(options: *mut ffi::rocksdb_readoptions_t, range: &KeyR
 unsafe fn slice<'a>(bytes: *const c_char, length: usize) -> &'a [u8] {
     // SAFETY: the caller's promise.
     if length == 0 { &[] } else { unsafe { std::slice::from_raw_parts(bytes.cast(), length) } }
+}
+
+/// Has RocksDB compact, in the background, each file above the last level whose range has a key.
+pub(super) fn suggest_compaction(db: &DB, family: &ColumnFamily, key: &[u8]) -> Result<()> {
+    let (mut error, start, length) = (std::ptr::null_mut(), key.as_ptr().cast(), key.len());
+    // SAFETY: the database, the family and the key live during the call, which keeps no pointer.
+    unsafe {
+        let (db, family) = (db.as_raw_ptr(), family.inner());
+        ffi::rocksdb_suggest_compact_range_cf(db, family, start, length, start, length, &raw mut error);
+        checked(error)
+    }
 }
 
 /// # Safety

@@ -14,7 +14,7 @@ use slog::{Logger, info, warn};
 use super::super::family;
 use super::{BlobFiles, FAMILY, disk_bytes, file_bytes};
 use crate::config::StateEngineConfig;
-use crate::gauges::family_property;
+use crate::gauges::{family_property, free_bytes};
 
 /// The collection begins when one in so many bytes of the family's files is garbage, and ends below the second share.
 const GARBAGE_SHARES: (u64, u64) = (4, 5);
@@ -98,9 +98,7 @@ impl Collector {
             *self.garbage.lock() = None;
             return;
         }
-        let free_bytes =
-            rustix::fs::statvfs(db.path()).map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
-        let free_files = free_bytes / file_bytes(config);
+        let free_files = free_bytes(db) / file_bytes(config);
         let pinned_files = disk_bytes.saturating_sub(blobs.bytes) / file_bytes(config);
         let table_bytes = family_property(db, family(db, FAMILY), properties::LIVE_SST_FILES_SIZE);
         let situation = Situation { blobs, table_bytes, free_files, pinned_files, is_low_on_space, is_collecting };
