@@ -17,6 +17,13 @@ pub enum RefusalKind {
     Damaged,
 }
 
+impl RefusalKind {
+    /// Whether the same snapshot may be offered again later.
+    pub const fn is_passing(self) -> bool {
+        matches!(self, Self::Later | Self::LaterOrSmaller)
+    }
+}
+
 /// A receiver does not take a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {

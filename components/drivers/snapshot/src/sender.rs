@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use types::ErrorCode;
 
-use crate::answer::{Answer, Refusal, RefusalKind};
+use crate::answer::{Answer, Refusal};
 use crate::build::BuiltSnapshot;
 use crate::chunk::{Chunk, MAX_CHUNK_BYTES};
 use crate::files::FilesError;
@@ -82,7 +82,7 @@ impl SendError {
 
     /// Whether the same snapshot may be offered again, on another stream and after a pause.
     pub const fn may_retry(&self) -> bool {
-        matches!(self, Self::Refused(Refusal { kind: RefusalKind::Later | RefusalKind::LaterOrSmaller, .. }))
+        matches!(self, Self::Refused(refusal) if refusal.kind.is_passing())
     }
 }
 

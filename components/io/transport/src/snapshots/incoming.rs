@@ -156,7 +156,7 @@ impl Incoming {
         let logger = &self.context.logger;
         let from = self.from.0;
         let cause = &refused.reason;
-        if refused.kind == RefusalKind::Later {
+        if refused.kind.is_passing() {
             slog::info!(logger, "snapshot put off"; "from_store" => from, "cause" => cause);
         } else {
             slog::warn!(logger, "snapshot refused"; "from_store" => from, "cause" => cause);
