@@ -214,13 +214,12 @@ pub async fn compare(
     if !(oldest..=retry(|| client.timestamp()).await?).contains(&at) {
         return Err(missing());
     }
-    let mut comparison = Restore {
-        compared_at: Some(at),
-        ..Restore::new(cluster, backup, scratch, Pace::new(&*cluster.regions, None)?)
-    };
+    let pace = Pace::new(&*cluster.regions, None)?;
     // Reading a long log can take more than the life time of old versions.
     let barrier = retry(|| LongRead::at(client, at)).await?.ok_or_else(missing)?;
+    let mut comparison = Restore { compared_at: Some(&barrier), ..Restore::new(cluster, backup, scratch, pace) };
     let compared = comparison.by_parts(backup.header().range.clone(), Some(at), SET_BYTES, progress).await;
+    drop(comparison);
     barrier.end().await;
     compared
 }
@@ -287,8 +286,8 @@ struct Restore<'a> {
     is_leased: Vec<IsLeased>,
     /// The prefixes of leases that have keys in the range, and their records outside of it.
     spaces: Vec<Bytes>,
-    /// With it, nothing is written, and the cluster is read at this timestamp.
-    compared_at: Option<Timestamp>,
+    /// With it, nothing is written, and the cluster is read at its timestamp.
+    compared_at: Option<&'a LongRead>,
     loader: Loader<'a>,
     /// The ranges of the regions that take no write of an earlier run, by their starts.
     fenced: Mutex<BTreeMap<Bytes, KeyRange>>,
@@ -534,7 +533,7 @@ impl<'a> Restore<'a> {
         while let Some(sides) = scan.next(self).await? {
             if let Some(key) = sides.first_difference(EXPIRES_SOON_MS) {
                 return Err(match self.compared_at {
-                    Some(at) => BackupError::Mismatch { key, at },
+                    Some(read) => BackupError::Mismatch { key, at: read.timestamp() },
                     None => BackupError::Differs { family: entry.family, key },
                 });
             }
@@ -558,7 +557,13 @@ impl EntryScan {
     async fn next(&mut self, restore: &Restore<'_>) -> Result<Option<Sides>> {
         let Some(mut range) = self.rest.take() else { return Ok(None) };
         let cluster = restore.loader.cluster;
-        let at = if restore.compared_at.is_some() { restore.compared_at } else { cluster.timestamp().await? };
+        let at = match restore.compared_at {
+            Some(read) => {
+                read.note_progress();
+                Some(read.timestamp())
+            }
+            None => cluster.timestamp().await?,
+        };
         let page = cluster.scan(self.family, &range, at).await?;
         if let Some(rest) = &page.rest {
             range.end = rest.start.clone();
