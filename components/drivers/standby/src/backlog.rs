@@ -17,11 +17,8 @@ use types::{Timestamp, planted};
 
 use crate::form::Form;
 use crate::sets::{CHANGE_BYTES, Set};
-use crate::site::{Result, retry};
-
-/// The most keys that one request reads at the standby, and the size of the answer that it aims at.
-const KEYS_AT_ONCE: usize = 64;
-const ANSWER_BYTES: usize = 4 << 20;
+use crate::site::Result;
+use crate::stored;
 
 /// The changes that the standby lacks.
 pub(crate) struct Backlog {
@@ -62,7 +59,7 @@ impl Backlog {
     pub(crate) async fn add(&mut self, set: Set, standby: &Client) -> Result<()> {
         let keys = set.writes.iter().map(|(key, _)| key);
         let new_keys = Vec::from_iter(keys.filter(|key| !self.changes.contains_key(*key)).cloned());
-        let lengths = stored_lengths(standby, &new_keys).await?;
+        let lengths = stored::lengths(standby, &new_keys).await?;
         self.fold(set, &lengths);
         Ok(())
     }
@@ -147,26 +144,6 @@ impl Weight {
         self.put -= other.put;
         self.freed -= other.freed;
     }
-}
-
-/// Returns the length of the value of each of these keys that the cluster has.
-async fn stored_lengths(client: &Client, mut keys: &[Bytes]) -> Result<BTreeMap<Bytes, usize>> {
-    let mut lengths = BTreeMap::new();
-    if keys.is_empty() {
-        return Ok(lengths);
-    }
-    let snapshot = client.snapshot(client.timestamp().await?);
-    // The values may be large, so the requests begin small, and follow the size of the last answer.
-    let mut count = 4;
-    while !keys.is_empty() {
-        let (asked, rest) = keys.split_at(count.min(keys.len()));
-        let values = retry(|| snapshot.batch_get(asked.to_vec())).await?;
-        let bytes: usize = values.iter().flatten().map(Bytes::len).sum();
-        count = (count * ANSWER_BYTES / bytes.max(1)).clamp(1, KEYS_AT_ONCE.min(2 * count));
-        lengths.extend(asked.iter().zip(values).filter_map(|(key, value)| Some((key.clone(), value?.len()))));
-        keys = rest;
-    }
-    Ok(lengths)
 }
 
 #[cfg(test)]

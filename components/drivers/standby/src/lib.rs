@@ -27,7 +27,7 @@
 //!
 //! This crate must never know a socket, read a clock or start a thread, so the simulator runs it as it is.
 //!
-//! Reading order: `site`, `record`, `owner`; `form`, `compare`, `sets`, `run`; `backlog`, `full_disks`;
+//! Reading order: `site`, `record`, `owner`; `form`, `compare`, `sets`, `stored`, `run`; `backlog`, `full_disks`;
 //! `commands`, `promotion`.
 
 mod backlog;
@@ -41,6 +41,7 @@ mod record;
 mod run;
 mod sets;
 mod site;
+mod stored;
 
 pub use commands::{Status, Verified};
 pub use record::KEY;

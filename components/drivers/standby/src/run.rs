@@ -25,6 +25,7 @@ use crate::owner::{Owner, Write};
 use crate::record::{Clocks, Record};
 use crate::sets::{Set, Sets};
 use crate::site::{Error, Result, Site, Standby, is_taken};
+use crate::stored;
 
 /// How often the replicator reports its checkpoint to the standby's coordinator, and renews its hold at the primary.
 pub(crate) const REPORT_PERIOD: Duration = Duration::from_secs(1);
@@ -57,6 +58,8 @@ pub(crate) struct Run<'a> {
     held: Mutex<Timestamp>,
     /// Whether the standby has taken a write, or a full sync has done a page, since the hold was last renewed.
     has_progress: AtomicBool,
+    /// Whether the standby was torn when the present reading of the changes began. It then has some of them already.
+    reads_again: AtomicBool,
 }
 
 impl<'a> Run<'a> {
@@ -87,6 +90,7 @@ impl<'a> Run<'a> {
             record: Mutex::new(record),
             held: Mutex::new(held),
             has_progress: AtomicBool::new(false),
+            reads_again: AtomicBool::new(false),
         })
     }
 
@@ -221,6 +225,7 @@ impl<'a> Run<'a> {
 
     pub(crate) async fn read_from_checkpoint(&self, order: Order) -> Result<Sets<'a>> {
         let after = *self.held.lock();
+        self.reads_again.store(self.record.lock().torn.is_some(), Ordering::Relaxed);
         Sets::open(self.standby, self.primary, after, order).await
     }
 
@@ -263,8 +268,12 @@ impl<'a> Run<'a> {
 
     /// Writes a set together with the updated record, in one transaction. If full disks refuse it, the standby stays as
     /// it was.
-    pub(crate) async fn apply(&self, Set { writes, at, is_whole }: Set, growth: Growth) -> Result<()> {
+    pub(crate) async fn apply(&self, Set { mut writes, at, is_whole }: Set, growth: Growth) -> Result<()> {
         let mut record = self.record();
+        // A torn standby keeps all versions. So each repeated reading would add one more copy of the same values.
+        if record.torn.is_some() && self.reads_again.load(Ordering::Relaxed) && !planted!("torn-standby-rewrites") {
+            writes = stored::differences(&self.owner.site.client, &writes).await?;
+        }
         // After a restart, the first resolved ts may lie below changes that an earlier run has written as parts. The
         // standby then stays torn. (`planted!` is a deliberate bug for mutation tests, and is false in production.)
         let is_above_parts = record.torn.is_none_or(|torn| at.get() >= torn.until || planted!("first-mark-is-whole"));

@@ -535,6 +535,8 @@ scenes! {
     a_range_is_deleted_as_its_errors_advise: 0;
     // No snapshot fits a full disk, so new servers get no region (D18).
     servers_join_full_disks: 0;
+    // A torn standby writes the same values again, and keeps all copies (M13).
+    a_torn_standby_gets_space: 0;
     // One story. `make sim-space` plays many.
     full_sites_are_cured: 0;
 }

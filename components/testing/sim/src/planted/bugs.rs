@@ -93,6 +93,9 @@ bugs! {
     no_split_for_a_receiver: "no-split-for-receiver", "D18", Calm in a_snapshot_fits_only_once,
         "A leader does not split a region whose receiver has space only for smaller snapshots.",
         &[("scene", "puts that need the follower")];
+    torn_standby_rewrites: "torn-standby-rewrites", "M13", Calm in a_torn_standby_gets_space,
+        "A torn standby that reads from its checkpoint again also writes the values that it has.",
+        &[("scene", "each value once")];
     splits_without_a_floor: "splits-without-floor", "D18", Calm in a_server_joins_spent_disks,
         "A region whose snapshot does not fit is split, however small it is.",
         &[("scene", "must end at a floor")];

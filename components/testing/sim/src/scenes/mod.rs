@@ -299,6 +299,7 @@ pub const SCENES: &[Scene] = &[
     scene!(space::servers_join_full_disks scaled),
     scene!(space::a_full_primary_switches_over scaled),
     scene!(space::a_full_standby_takes_over scaled),
+    scene!(space::a_torn_standby_gets_space scaled),
     scene!(space::deletes_meet_a_full_standby scaled),
     scene!(space::full_sites_are_cured scaled),
     scene!(full_sites::a_full_standby_folds_its_backlog),

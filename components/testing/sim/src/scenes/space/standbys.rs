@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use engine::IterRange;
 use standby::Options;
-use txn::watch::Limits;
+use txn::watch::{Hold, Limits};
 use txn::{Client, Error, Protocol, Transaction};
-use types::KeyRange;
+use types::{ColumnFamily, KeyRange};
 
 use super::keys::{Keys, PAUSE};
 use super::{JUST_FULL, PROMISED_TIME, SECOND, SETTLING_TIME};
@@ -168,6 +169,51 @@ pub(in crate::scenes) fn a_full_standby_takes_over(stage: &mut StagedCluster<'_>
         (0..3).for_each(|node| sites.stages[0].turn_off(node));
         sites.require_failover()
     })
+}
+
+/// A standby gets full in the middle of a catch-up in the order of keys. Later it has space again, and reads from its
+/// checkpoint once more.
+pub(in crate::scenes) fn a_torn_standby_gets_space(stage: &mut StagedCluster<'_>) -> Played {
+    const COUNT: u64 = 600;
+    with_standby(stage, [[DISK_BYTES; 6]; 2], |sites, replicator| {
+        drop(replicator);
+        sites.put_values(0..COUNT)?;
+        sites.run("a hold at the standby", |both| async move {
+            let present = both.client(1).timestamp().await?;
+            both.client(1).set_hold(&Hold::new("count"), present).await
+        })?;
+        let set_foreign_bytes = |sites: &Sites<'_>, bytes| {
+            sites.stages[1].simulation.world.nodes[..3].iter().for_each(|node| node.disk.set_foreign_bytes(bytes));
+        };
+        set_foreign_bytes(sites, DISK_BYTES / 100 * 62);
+        let _replicator = sites.replicate(1, scaled_options());
+        sites
+            .within(PROMISED_TIME, "the standby gets full", |sites| Ok(sites.both.told.lock().contains("are full")))?;
+        let role = sites.run("a question", |both| async move { both.client(1).safe_points().await })?.role;
+        require(!role.is_consistent(), "the standby must be torn", role)?;
+        set_foreign_bytes(sites, 0);
+        sites.within(PROMISED_TIME, "space", |sites| Ok(sites.both.told.lock().contains("have space again")))?;
+        sites.catch_up(1)?;
+        // The store that was full first may still be behind.
+        let values = [0, 1, 2].map(|node| sites.stages[1].count_long_values(node));
+        require(values.iter().all(|values| *values <= COUNT), "the standby must have each value once", values)
+    })
+}
+
+impl StagedCluster<'_> {
+    /// Counts all versions of the values of [`VALUES`] at a store.
+    fn count_long_values(&self, node: usize) -> u64 {
+        let store = self.simulation.world.nodes[node].running().expect("the store runs").stepper.handle();
+        let state = &store.engines().state;
+        let mut values = state.iter(ColumnFamily::Default.into(), IterRange::default()).expect("the disk works");
+        let mut count = 0;
+        let mut step = values.seek_to_first();
+        while step.expect("the disk works") {
+            count += u64::from(values.value().len() >= VALUES.value_bytes);
+            step = values.next();
+        }
+        count
+    }
 }
 
 /// The standby gets full a little before its primary. Then all keys are deleted at the primary.
