@@ -61,12 +61,11 @@ fn a_read_at_an_old_timestamp_has_a_short_barrier_of_its_own() {
     world.pass(170 * SECOND);
     assert!(safe_point(&world) <= at, "the barrier of the interrupted backup stays");
 
-    // The process of this read dies at once.
-    let _read = world.run(LongRead::at(&client, at)).unwrap().unwrap();
-    world.shared.forget_new_tasks();
-    world.pass(55 * SECOND);
-    assert!(safe_point(&world) <= at);
-    world.pass(10 * SECOND);
+    let read = world.run(LongRead::at(&client, at)).unwrap().unwrap();
+    world.pass(60 * SECOND);
+    assert!(safe_point(&world) <= at, "the read keeps its versions after the backup's barrier has expired");
+    world.run(read.leave());
+    world.pass(2 * SECOND);
     assert!(world.run(LongRead::at(&client, at)).unwrap().is_none());
 }
 

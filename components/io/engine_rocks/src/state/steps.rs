@@ -158,7 +158,6 @@ mod tests {
     fn a_small_file_above_many_ingested_ones_counts_within_a_bound_and_is_compacted_early() {
         let directory = tempfile::tempdir().unwrap();
         let engine = open(directory.path(), true);
-        ingest(&engine, directory.path(), "x");
         batch(&engine, |batch| ["a", "e"].into_iter().for_each(|key| batch.put(ColumnFamily::Default, key, "")));
         engine.flush().unwrap();
         let mut above_the_last = CompactOptions::default();
@@ -166,7 +165,7 @@ mod tests {
         above_the_last.set_target_level(5);
         let default = family(&engine.db, ColumnFamily::Default.into());
         engine.db.compact_range_cf_opt(default, Some("a"), Some("e"), &above_the_last);
-        assert_eq!(["b", "c", "d"].map(|prefix| ingest(&engine, directory.path(), prefix)), [10, 20, 24]);
+        assert_eq!(["x", "b", "c", "d"].map(|prefix| ingest(&engine, directory.path(), prefix)), [10, 10, 20, 24]);
         drop(engine);
 
         let engine = open(directory.path(), false);
