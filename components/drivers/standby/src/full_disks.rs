@@ -44,7 +44,7 @@ enum End {
     Done,
     /// A backlog in the order of keys is written. That order scans all keys for each set, so it does not stay.
     Written,
-    /// The backlog fits neither the memory nor the standby's remaining space.
+    /// The backlog does not fit the memory or the standby's remaining space, or its write has timed out.
     TooLarge,
 }
 

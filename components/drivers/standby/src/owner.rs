@@ -18,10 +18,10 @@ use layer::in_parallel;
 use parking_lot::Mutex;
 use txn::watch::Hold;
 use txn::{BatchSize, Isolation, Transaction, TxnOptions};
-use types::{ClusterRole, Growth, RoleChange, Timestamp, planted};
+use types::{ClusterRole, ErrorKind, Growth, RoleChange, Timestamp, planted};
 
 use crate::record::{KEY, Record, Torn};
-use crate::site::{Error, Result, Site, retry};
+use crate::site::{Error, Result, Site, retry, retry_until_full};
 
 /// The lifetime of the hold (a service GC safe point) on a torn standby's last consistent state. The hold lasts that
 /// long only if no replicator runs or the disks are full, and then little is written. Health names it on a full disk.
@@ -194,7 +194,13 @@ impl<'a> Owner<'a> {
     async fn write(&self, writes: &[Write], record: Option<&Record>, growth: Growth) -> Result<Timestamp> {
         let client = self.site.client.under_epoch(self.role().epoch);
         let client = &if growth == Growth::Grows { client } else { client.adding_no_data() };
-        retry(|| async move {
+        // Full disks take changes that free space only slowly. If one try's time is too short for them, a second try
+        // would be no faster, and each try leaves garbage.
+        let is_backlog = growth == Growth::Frees && record.is_some() && !writes.is_empty();
+        let is_too_slow = |error: &txn::Error| {
+            is_backlog && error.kind() == ErrorKind::Unavailable && !planted!("slow-backlog-is-repeated")
+        };
+        let commit = || async move {
             let txn = client.begin(options()).await?;
             for (key, value) in writes.iter().cloned() {
                 match value {
@@ -204,8 +210,8 @@ impl<'a> Owner<'a> {
             }
             record.into_iter().for_each(|record| txn.put(KEY, record.encode()));
             txn.commit().await
-        })
-        .await
+        };
+        retry_until_full(commit, |error| error.is_disk_full() || is_too_slow(error)).await
     }
 
     /// Changes the role, and takes a new epoch for this owner. With `above`, the TSO also jumps above that timestamp,

@@ -89,6 +89,14 @@ pub(crate) async fn retry<T, F>(request: impl Fn() -> F) -> Result<T>
 where
     F: Future<Output = Result<T, txn::Error>>,
 {
+    retry_until_full(request, txn::Error::is_disk_full).await
+}
+
+/// Like [`retry`]. `is_full` says which errors mean that the disks do not take the write.
+pub(crate) async fn retry_until_full<T, F>(request: impl Fn() -> F, is_full: impl Fn(&txn::Error) -> bool) -> Result<T>
+where
+    F: Future<Output = Result<T, txn::Error>>,
+{
     let mut tries = 0;
     let mut is_in_doubt = false;
     loop {
@@ -98,11 +106,12 @@ where
         };
         tries += 1;
         is_in_doubt |= error.is_undetermined();
-        let may_pass = error.is_retryable() && !error.is_disk_full() || error.is_undetermined();
-        if error.is_disk_full() && is_in_doubt {
-            // `Full` would say that the write has had no effect, but an earlier try may have committed.
-            return Err(Error::Failed(error.to_string()));
-        } else if !may_pass || tries == TRIES {
+        if is_full(&error) {
+            // `Full` says that the write has had no effect, but an earlier try may have committed.
+            return Err(if is_in_doubt { Error::Failed(error.to_string()) } else { Error::Full(error.to_string()) });
+        }
+        let may_pass = error.is_retryable() || error.is_undetermined();
+        if !may_pass || tries == TRIES {
             return Err(error.into());
         }
     }

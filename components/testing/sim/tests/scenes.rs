@@ -537,6 +537,10 @@ scenes! {
     servers_join_full_disks: 0;
     // A torn standby writes the same values again, and keeps all copies (M13).
     a_torn_standby_gets_space: 0;
+    // A full store never drops its stale replicas, because garbage makes the regions look too large for it (D18).
+    members_of_a_full_store_compact: 0;
+    // The replicator repeats a write that full disks never take in time (M18).
+    a_backlog_is_too_slow_for_full_disks: 0;
     // One story. `make sim-space` plays many.
     full_sites_are_cured: 0;
 }

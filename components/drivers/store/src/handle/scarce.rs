@@ -4,7 +4,7 @@
 //! nearly used. The region's leader then runs GC on these keys at each new safe point, and each replica compacts them
 //! after their deletes.
 
-use types::{KeyRange, RegionDescriptor, RegionId, StoreId};
+use types::{KeyRange, Peer, RegionId, StoreId};
 
 use super::StoreHandle;
 
@@ -16,17 +16,14 @@ impl StoreHandle {
 
     /// See [`Host::scarce_part`](layer::Host::scarce_part).
     pub fn scarce_part(&self, region: RegionId) -> Option<KeyRange> {
-        let view = self.region(region)?;
-        let RegionDescriptor { range, peers, .. } = &*view.descriptor;
-        if peers.iter().any(|peer| self.is_disk_full_at(peer.store_id)) {
-            return Some(range.clone());
-        }
-        self.scarce_part_here(range)
+        self.scarce_part_of(region, &self.region(region)?.descriptor.range)
     }
 
-    /// The part of a range for which space is scarce at this store, whatever the other stores' disks hold.
-    pub(crate) fn scarce_part_here(&self, range: &KeyRange) -> Option<KeyRange> {
-        if self.scarce_bytes().is_some() {
+    /// The same for a range that the region has had. The region may have split or ended since.
+    pub(crate) fn scarce_part_of(&self, region: RegionId, range: &KeyRange) -> Option<KeyRange> {
+        let is_full = |peer: &Peer| self.is_disk_full_at(peer.store_id);
+        let has_full_member = self.region(region).is_some_and(|view| view.descriptor.peers.iter().any(is_full));
+        if has_full_member || self.scarce_bytes().is_some() {
             return Some(range.clone());
         }
         self.parts.near_quotas.part_of(range, self.now())

@@ -3,13 +3,16 @@
 //! Elsewhere a compaction waits for minutes, and until a third of its region is gone. Here any delete is enough,
 //! because a count of deletes does not show how much they free. So some of these compactions free almost nothing, and
 //! those get only a small share of the time.
+//!
+//! A store with space compacts at once too while another member of the region is full. The region's size is measured in
+//! the leader's files, and the coordinator decides by that size whether the full store has space for a new replica.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use slog::warn;
-use types::{Instant, KeyRange, RegionId};
+use types::{Instant, KeyRange, RegionId, planted};
 
 use super::reclaim::BYTES_PER_PASS;
 use crate::env::Env;
@@ -56,7 +59,12 @@ impl ScarceCompactions {
         env: &Env,
         deleted: impl Iterator<Item = Deleted>,
     ) -> Vec<RegionId> {
-        let scarce = deleted.filter_map(|all| Some(Deleted { range: store.scarce_part_here(&all.range)?, ..all }));
+        // `planted!` switches on a deliberate bug for mutation tests, and is false in production.
+        if planted!("roomy-member-keeps-garbage") && store.scarce_bytes().is_none() {
+            return Vec::new();
+        }
+        let scarce =
+            deleted.filter_map(|all| Some(Deleted { range: store.scarce_part_of(all.region, &all.range)?, ..all }));
         let mut compacted = Vec::new();
         let mut bytes = 0;
         for Deleted { region, range, counters } in self.due(scarce) {

@@ -93,6 +93,12 @@ bugs! {
     no_split_for_a_receiver: "no-split-for-receiver", "D18", Calm in a_snapshot_fits_only_once,
         "A leader does not split a region whose receiver has space only for smaller snapshots.",
         &[("scene", "puts that need the follower")];
+    roomy_member_keeps_garbage: "roomy-member-keeps-garbage", "D18", Calm in members_of_a_full_store_compact,
+        "A store with space does not compact deletes at once, although another member of the region is full.",
+        &[("scene", "must free the space of the deleted keys")];
+    slow_backlog_is_repeated: "slow-backlog-is-repeated", "M18", Calm in a_backlog_is_too_slow_for_full_disks,
+        "The replicator repeats a backlog whose write has timed out on the standby's full disks.",
+        &[("scene", "gives the backlog up")];
     torn_standby_rewrites: "torn-standby-rewrites", "M13", Calm in a_torn_standby_gets_space,
         "A torn standby that reads from its checkpoint again also writes the values that it has.",
         &[("scene", "each value once")];

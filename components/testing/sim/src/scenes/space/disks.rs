@@ -180,6 +180,19 @@ pub(in crate::scenes) fn a_snapshot_fits_only_once(stage: &mut StagedCluster<'_>
     stage.run_within(PROMISED_TIME, "puts that need the follower", Box::pin(puts))
 }
 
+/// One of three stores is full, and a tenth of the keys is deleted. That is too little for a usual compaction.
+pub(in crate::scenes) fn members_of_a_full_store_compact(stage: &mut StagedCluster<'_>) -> Played {
+    const DELETES: u64 = LARGE_VALUE_COUNT / 10;
+    stage.open_with_keys([DISK_BYTES; 6], LARGE_VALUES, LARGE_VALUE_COUNT)?;
+    stage.fill_by_others(&[2])?;
+    let used_bytes = |stage: &StagedCluster<'_>| stage.simulation.world.nodes[0].disk.used_bytes();
+    let before = used_bytes(stage);
+    stage.run_within(PROMISED_TIME, "the deletes", Box::pin(LARGE_VALUES.delete(stage.client.clone(), 0..DELETES)))?;
+    stage.pass(PROMISED_TIME)?;
+    let (freed, deleted) = (before.saturating_sub(used_bytes(stage)), DELETES * LARGE_VALUES.value_bytes as u64);
+    require(freed > deleted / 4 * 3, "a store with space must free the space of the deleted keys", (freed, deleted))
+}
+
 /// Three empty servers join three full ones, each of whose regions is larger than the reserve.
 pub(in crate::scenes) fn servers_join_full_disks(stage: &mut StagedCluster<'_>) -> Played {
     stage.open_with_keys([DISK_BYTES; 6], LARGE_VALUES, LARGE_VALUE_COUNT)?;

@@ -1,5 +1,6 @@
 //! Two sites, of which one is full or both are.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use engine::IterRange;
@@ -214,6 +215,30 @@ impl StagedCluster<'_> {
         }
         count
     }
+}
+
+/// A full standby lacks many puts. The oldest keys are deleted first, so the first backlog that frees enough has all
+/// these puts, and its write times out. A later backlog has none of them.
+pub(in crate::scenes) fn a_backlog_is_too_slow_for_full_disks(stage: &mut StagedCluster<'_>) -> Played {
+    const KEYS: Keys = Keys { key_bytes: 400, value_bytes: 4 << 10, ..VALUES };
+    const COPIED: Range<u64> = 0..200;
+    const LACKING: Range<u64> = 200..300;
+    with_standby(stage, [[DISK_BYTES; 6]; 2], |sites, _replicator| {
+        sites.run_within(PROMISED_TIME, "the first puts", |both| KEYS.put(both.client(0).clone(), COPIED))?;
+        sites.catch_up(1)?;
+        sites.fill_by_others(1)?;
+        sites.run_within(PROMISED_TIME, "more puts", |both| KEYS.put(both.client(0).clone(), LACKING))?;
+        sites.run_within(PROMISED_TIME, "the first deletes", |both| KEYS.delete(both.client(0).clone(), COPIED))?;
+        sites.pass(2 * SECOND)?;
+        sites.run_within(PROMISED_TIME, "more deletes", |both| KEYS.delete(both.client(0).clone(), LACKING))?;
+        // With some seeds a compaction gives the standby space first.
+        sites.within(PROMISED_TIME / 2, "the replicator gives the backlog up", |sites| {
+            let told = sites.both.told.lock();
+            Ok(told.contains("too large") || told.contains("have space again"))
+        })?;
+        sites.pass(PROMISED_TIME / 2)?;
+        sites.catch_up(1)
+    })
 }
 
 /// The standby gets full a little before its primary. Then all keys are deleted at the primary.
