@@ -84,10 +84,19 @@ fn damaged(poll: &Poll, store: &Store, has_lost_keys: bool) -> Option<Problem> {
             wait("its next tries", VERDICT_TIME),
         ),
     };
-    let is_held = own.is_some_and(|own| !own.is_shut && (own.is_lasting || repair.is_some()));
-    let cost = if is_held { " It does not compact meanwhile, so its disk fills." } else { "" };
+    let cost = if holds_compactions(poll, store) { " It does not compact meanwhile, so its disk fills." } else { "" };
     let text = format!("Store {id} {is}{of}: {}.{cost} {}.", cause.trim_end_matches('.'), capital(next));
     Some(Problem::of_store(Kind::StoreDamaged, id, text, steps).of_regions(&regions))
+}
+
+/// Whether a running store does not compact, because it has or suspects damage (H2).
+pub(super) fn holds_compactions(poll: &Poll, store: &Store) -> bool {
+    let own = poll.probes.answers.get(&store.id()).and_then(|now| now.damage.as_ref());
+    own.is_some_and(|own| !own.is_shut && (own.is_lasting || store.is_damaged()))
+}
+
+pub(super) fn is_suspected(store: &Store) -> bool {
+    store.repair.as_ref().is_some_and(|repair| repair.state == SUSPECTED)
 }
 
 fn unscrubbed(poll: &Poll, store: StoreId) -> Option<Problem> {

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use types::remedy::Condition;
 use types::{Remedy, StoreId};
 
-use super::NAMED;
+use super::stores::is_nearly_full;
+use super::{NAMED, damage};
 use crate::answers::{Region, Store};
 use crate::balance::{Constraint, Op};
 use crate::isolation::Locations;
@@ -49,11 +50,18 @@ pub(super) fn cuts(poll: &Poll) -> impl Iterator<Item = [StoreId; 2]> {
 /// The steps for stores that lack space: more space, other stores for their replicas, fewer holds, or fewer keys.
 pub(super) fn space(poll: &Poll, stores: &BTreeSet<u64>) -> Vec<Remedy> {
     let lacking = poll.stores.iter().filter(|store| stores.contains(&store.store.id));
-    let mut remedies = Vec::from_iter(lacking.take(NAMED).map(|store| free_space(poll, store)));
+    let mut remedies = Vec::from_iter(lacking.clone().take(NAMED).map(|store| free_space(poll, store)));
     let is_lacking = |store: u64| stores.contains(&store);
     let regions = poll.regions.iter().filter(|region| region.peers.iter().any(|peer| is_lacking(peer.store_id)));
     // Replicas that have a place may still stay, so a wait would promise too much.
     remedies.extend(new_server(poll, regions, |_, store| is_lacking(store)));
+    // Without compactions, a delete only takes more space. A nearly full store that awaits its verdict would soon
+    // refuse the deletes of all its regions, so they wait for that verdict too.
+    let is_held = |store: &Store| damage::holds_compactions(poll, store);
+    let stops_deletes = |store: &Store| is_held(store) && damage::is_suspected(store) && is_nearly_full(store);
+    if lacking.clone().all(is_held) || poll.stores.iter().any(stops_deletes) {
+        return remedies;
+    }
     remedies.extend(remove_holds(poll));
     // A standby takes no deletes.
     remedies.extend(poll.standby.is_none().then(Remedy::delete_any_keys));

@@ -48,6 +48,10 @@ pub(super) fn find(poll: &Poll, unix_ms: u64) -> Vec<Problem> {
     problems
 }
 
+pub(super) fn is_nearly_full(store: &Store) -> bool {
+    (store.status.available() as f64) < store.status.capacity() as f64 * NEARLY_FULL
+}
+
 fn of_store(poll: &Poll, store: &Store, unix_ms: u64) -> Vec<Problem> {
     let (id, status) = (store.id(), &store.status);
     let mut problems = Vec::new();
@@ -58,7 +62,7 @@ fn of_store(poll: &Poll, store: &Store, unix_ms: u64) -> Vec<Problem> {
     if is_full || now.is_some_and(|now| now.disk_full) {
         let text = format!("The disk of store {id} is full: the store takes no writes until space is freed.");
         add(Kind::DiskFull, text, &space());
-    } else if (status.available() as f64) < status.capacity() as f64 * NEARLY_FULL {
+    } else if is_nearly_full(store) {
         let percent = status.available() * 100 / status.capacity();
         let text = format!("The disk of store {id} is nearly full: {percent} % of it is free.");
         add(Kind::DiskNearlyFull, text, &space());

@@ -300,6 +300,31 @@ fn a_cluster_that_is_off_is_started() {
 }
 
 #[test]
+fn no_keys_are_deleted_for_a_full_store_that_does_not_compact() {
+    let mut poll = proven();
+    poll.probes.answers.get_mut(&StoreId(3)).unwrap().disk_full = true;
+    assert!(text(&poll, Kind::DiskFull).contains("delete them"));
+    let damage = json!({ "cause": "7.sst", "is_lasting": true });
+    poll.probes.answers.get_mut(&StoreId(3)).unwrap().damage = serde_json::from_value(damage).unwrap();
+    let advice = text(&poll, Kind::DiskFull);
+    assert!(advice.contains("on the disk of store 3") && !advice.contains("delete them"), "{advice}");
+}
+
+#[test]
+fn deletes_wait_for_the_verdict_on_a_nearly_full_store() {
+    for (state, available, advises_deletes) in [("suspected", 1, false), ("suspected", 50, true), ("waiting", 1, true)]
+    {
+        let mut poll = proven();
+        poll.probes.answers.get_mut(&StoreId(1)).unwrap().disk_full = true;
+        poll.probes.answers.get_mut(&StoreId(3)).unwrap().damage = serde_json::from_value(json!({})).unwrap();
+        let store = &mut poll.stores[2];
+        store.repair = serde_json::from_value(json!({ "state": state, "cause": "7.sst" })).unwrap();
+        (store.status.capacity_bytes, store.status.available_bytes) = (Some(100 << 30), Some(available << 30));
+        assert_eq!(text(&poll, Kind::DiskFull).contains("delete them"), advises_deletes, "{state} {available}");
+    }
+}
+
+#[test]
 fn a_damaged_store_says_that_it_does_not_compact() {
     let mut poll = proven();
     for (is_lasting, is_shut, compacts) in [(false, false, true), (true, false, false), (true, true, true)] {
