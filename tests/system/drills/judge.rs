@@ -162,7 +162,8 @@ impl Judge {
     }
 
     /// A zone counts if one of its servers has served for a minute, and already served when the copy began. A region
-    /// that lacks a replica is right to take any zone while the server of its own zone is down.
+    /// that lacks a replica is right to take any zone while the server of its own zone is down. A move to a zone
+    /// that the region lacks does no harm.
     fn check_zones(&mut self, sight: &Sight, site: &Site) -> Result<(), Failure> {
         let now = site.clock.now();
         for (id, region) in &sight.regions {
@@ -172,7 +173,9 @@ impl Judge {
             let working = working.map(|(place, _)| &site.machines[*place]);
             let working = working.filter(|machine| !machine.disk.is_nearly_full());
             let zones = BTreeSet::from_iter(working.filter_map(|machine| machine.zone));
-            if let Some(zone) = before.zones.difference(&region.zones).find(|zone| zones.contains(zone)) {
+            if region.zones.len() < before.zones.len()
+                && let Some(zone) = before.zones.difference(&region.zones).find(|zone| zones.contains(zone))
+            {
                 let details = format!("region {id} has left zone {zone}");
                 return Err(Failure::new(Oracle::NoHarm, "a region leaves a zone with a working server", details));
             }
