@@ -10,9 +10,11 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::clock::Clock;
-use super::plan::{Feature, Plan};
-use super::site::{Http, Site};
+use super::http::Http;
+use super::plan::Plan;
+use super::site::Site;
 use super::tenant::Tenant;
+use super::words::Feature;
 use crate::etcd::calls::{base64, revision, with_prefix};
 use crate::support::noise::noise;
 use crate::support::wait::until;

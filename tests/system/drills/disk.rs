@@ -7,7 +7,7 @@ use std::process::Command;
 
 use rustix::fs::{FallocateFlags, fallocate};
 
-use super::plan::Fault;
+use super::words::Fault;
 use crate::support::disks::{free_bytes, mount_small};
 
 const DISK_BYTES: u64 = 160 << 20;

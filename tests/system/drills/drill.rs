@@ -1,6 +1,7 @@
 //! One drill from its beginning to its verdict.
 
 use std::collections::BTreeSet;
+use std::rc::Rc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -9,13 +10,15 @@ use types::seed::Rng;
 use super::advice::{self, Problem};
 use super::clients::{Clients, PREFIXES};
 use super::clock::Clock;
+use super::equipment::Equipment;
 use super::faults::Striker;
 use super::judge::{Failure, Judge, Oracle};
+use super::network::Network;
 use super::operator::{self, Operator};
-use super::plan::{Feature, Plan};
+use super::plan::Plan;
 use super::probe::{Probe, Sight};
 use super::site::{DOWN_TIME, Site};
-use crate::chaos::namespaces::Namespaces;
+use super::words::{Fault, Feature};
 use crate::support::wait::until;
 
 /// The pause between two looks at the cluster.
@@ -48,9 +51,12 @@ struct Drill<'a> {
     told: BTreeSet<String>,
 }
 
-pub async fn play(plan: &Plan, network: Namespaces, speed: u32) -> Outcome {
+pub async fn play(plan: &Plan, network: Network, speed: u32) -> Outcome {
     println!("{plan}");
-    let site = Site::found(plan, network, Clock::start(speed)).await;
+    // The directory comes first, because the processes use it until they end.
+    let mut dir = tempfile::tempdir().unwrap();
+    let equipment = Equipment::new(Clock::start(speed), network, dir.path(), plan.has_fault(Fault::MissingCertificate));
+    let site = Site::found(plan, Rc::new(equipment)).await;
     let clients = Clients::new(&site, plan);
     let probe = Probe::new(&plan.zones);
     let mut drill = Drill {
@@ -69,8 +75,8 @@ pub async fn play(plan: &Plan, network: Namespaces, speed: u32) -> Outcome {
     if let Err(failure) = drill.check_logs().and(verdict) {
         drill.site.clock.tell(format_args!("FAILED {failure}\n{}", failure.details));
         drill.outcome.failure = Some(failure.to_string());
-        drill.site.dir.disable_cleanup(true);
-        println!("the servers' logs are left in {}", drill.site.dir.path().display());
+        dir.disable_cleanup(true);
+        println!("the servers' logs are left in {}", dir.path().display());
     }
     drill.outcome
 }

@@ -6,9 +6,10 @@ use types::seed::Rng;
 
 use super::clients::{Clients, PREFIXES};
 use super::machine::State;
-use super::plan::{Fault, Plan, Victim};
+use super::plan::Plan;
 use super::probe::Sight;
 use super::site::Site;
+use super::words::{Fault, Victim};
 use crate::support::wait::until;
 
 pub struct Striker {
@@ -88,7 +89,7 @@ impl Striker {
         });
     }
 
-    fn cut(&mut self, site: &mut Site, victims: &[usize]) {
+    fn cut(&mut self, site: &Site, victims: &[usize]) {
         let mut others = Vec::from_iter((0..site.machines.len()).filter(|place| !victims.contains(place)));
         if self.rng.one_in(2) {
             others.retain(|place| site.machines[*place].is_in_use());
@@ -107,7 +108,7 @@ impl Striker {
         let machine = &mut site.machines[place];
         match fault {
             Fault::Dead => {
-                site.kill_machine(place);
+                machine.die();
                 self.lost_disks.insert(place);
             }
             Fault::Stopped if machine.state == State::Running => {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::clock::Clock;
 use super::disk::Disk;
+use super::network::Host;
 use super::supervisor::restart_delay;
 use crate::support::process::Process;
 
@@ -31,6 +32,7 @@ pub enum State {
 
 pub struct Machine {
     pub process: Process,
+    pub host: Host,
     pub etcd_address: String,
     pub disk: Disk,
     pub certificate: Option<PathBuf>,
@@ -48,9 +50,17 @@ pub struct Machine {
 }
 
 impl Machine {
-    pub fn new(process: Process, etcd_address: String, disk: Disk, certificate: Option<PathBuf>, clock: Clock) -> Self {
+    pub fn new(
+        process: Process,
+        host: Host,
+        etcd_address: String,
+        disk: Disk,
+        certificate: Option<PathBuf>,
+        clock: Clock,
+    ) -> Self {
         Self {
             process,
+            host,
             etcd_address,
             disk,
             certificate,
@@ -101,6 +111,11 @@ impl Machine {
     pub fn halt(&mut self, state: State) {
         self.process.kill_if_running();
         self.state = state;
+    }
+
+    pub fn die(&mut self) {
+        self.halt(State::Dead);
+        self.host.unplug();
     }
 
     /// Kills the server if it runs. The supervisor starts it again.

@@ -14,9 +14,14 @@ mod clients;
 mod clock;
 mod disk;
 mod drill;
+mod equipment;
+mod facts;
 mod faults;
+mod http;
+mod job;
 mod judge;
 mod machine;
+mod network;
 mod operator;
 mod plan;
 mod probe;
@@ -24,15 +29,15 @@ mod series;
 mod site;
 mod supervisor;
 mod tenant;
+mod words;
 
 use std::env;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use self::drill::Outcome;
+use self::network::Network;
 use self::plan::Plan;
-use self::site::SPARES;
-use crate::chaos::namespaces::Namespaces;
 use crate::support::disks::enter_namespace;
 use crate::support::run_within;
 use crate::support::settings::{number, seed};
@@ -51,7 +56,7 @@ fn play(line: &str, speed: u64) -> Option<Outcome> {
     let plan: Plan = line.parse().unwrap_or_else(|error| panic!("{error}"));
     // The mounts come first: the thread that starts the servers must see the disks.
     let mounts = enter_namespace().map_err(|error| format!("small disks cannot be mounted: {error}"));
-    let network = mounts.and_then(|()| Namespaces::enter(plan.zones.len() + SPARES));
+    let network = mounts.and_then(|()| Network::enter());
     let network = network.map_err(|why| println!("skipped: {why}")).ok()?;
     let mut outcome = None;
     run_within(REAL_BOUND, async { outcome = Some(drill::play(&plan, network, speed as u32).await) });

@@ -1,32 +1,25 @@
 //! The machines of a drill and their network, from the founding of the cluster to the first fault.
 
-use std::collections::BTreeSet;
-use std::env;
-use std::process::Command;
+use std::rc::Rc;
 use std::time::Duration;
-
-use bytes::Bytes;
-use client::http::{Method, request};
-use net::{CertificateFiles, Security};
-use rcgen::SanType;
-use serde_json::Value;
-use tempfile::TempDir;
 
 use super::clock::Clock;
 use super::disk::Disk;
+use super::equipment::Equipment;
+use super::http::Http;
+use super::job::Job;
 use super::machine::{Machine, State};
-use super::plan::{Fault, Feature, Plan};
-use crate::chaos::namespaces::Namespaces;
-use crate::chaos::network::Network;
-use crate::chaos::plan::Party;
-use crate::support::certificates::{Authority, open};
-use crate::support::preload::Preload;
-use crate::support::process::{Process, this_version};
-use crate::support::program::Program;
+use super::network::Host;
+use super::plan::Plan;
+use super::words::Feature;
+use crate::support::process::Process;
 use crate::support::wait::until;
 
 /// The machines that the operator may take into use.
-pub const SPARES: usize = 2;
+const SPARES: usize = 2;
+
+/// The main port of a server, its status port, and its etcd port.
+const PORTS: [u16; 3] = [20_160, 20_180, 20_190];
 
 /// With the feature `late`, the coordinator replaces a store after this time of silence.
 pub const DOWN_TIME: Duration = Duration::from_secs(60);
@@ -44,76 +37,21 @@ const SETTINGS: [(&str, &str); 5] = [
 const SLOW_RATE: &str = "50KiB";
 const SLOW_STEP_TIMEOUT: &str = "30s";
 
-/// Asks the HTTP ports of the servers.
-#[derive(Clone)]
-pub struct Http(Security);
-
-impl Http {
-    /// A real time, because the machine's load decides how long an answer takes.
-    const REAL_TIMEOUT: Duration = Duration::from_secs(5);
-
-    pub async fn get(&self, address: &str, path: &str) -> Result<Value, String> {
-        self.ask(address, Method::Get, path, None, Self::REAL_TIMEOUT).await
-    }
-
-    pub async fn post(&self, address: &str, path: &str, body: String) -> Result<Value, String> {
-        self.ask(address, Method::Post, path, Some(body.into()), Self::REAL_TIMEOUT).await
-    }
-
-    /// A POST that makes much work.
-    pub async fn post_patiently(&self, address: &str, path: &str, body: String) -> Result<Value, String> {
-        self.ask(address, Method::Post, path, Some(body.into()), Self::REAL_TIMEOUT * 4).await
-    }
-
-    async fn ask(
-        &self,
-        address: &str,
-        method: Method,
-        path: &str,
-        body: Option<Bytes>,
-        wait: Duration,
-    ) -> Result<Value, String> {
-        let answer = request(address, method, path, body, wait, &self.0).await.map_err(|error| error.to_string())?;
-        match serde_json::from_slice(&answer.body) {
-            Ok(value) if answer.status == 200 => Ok(value),
-            _ => Err(format!("{address}{path} answers {}: {}", answer.status, String::from_utf8_lossy(&answer.body))),
-        }
-    }
-}
-
 pub struct Site {
     pub clock: Clock,
     pub machines: Vec<Machine>,
     pub http: Http,
-    network: Namespaces,
-    /// The pairs of machines that lose each other's packets, with the lower place first.
-    cuts: BTreeSet<(usize, usize)>,
-    /// What `ctl` shows in a cluster with TLS.
-    certificate: Option<CertificateFiles>,
-    fast_clocks: Preload,
-    bad_reads: Preload,
-    /// The last field, because the processes use it until they end.
-    pub dir: TempDir,
+    /// The host at which the operator runs `ctl`.
+    desk: Host,
+    equipment: Rc<Equipment>,
 }
 
 impl Site {
-    /// Founds the cluster of a plan. The network has a place for each server and each spare machine.
-    pub async fn found(plan: &Plan, network: Namespaces, clock: Clock) -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let authority = plan.has_fault(Fault::MissingCertificate).then(|| Authority::new("the cluster's"));
-        let certificate = authority.as_ref().map(|authority| authority.issue(dir.path(), "operator", |_| {}));
-        let mut site = Self {
-            clock,
-            machines: Vec::new(),
-            http: Http(certificate.as_ref().map_or_else(Security::plain, open)),
-            network,
-            cuts: BTreeSet::new(),
-            certificate,
-            fast_clocks: Preload::compile("drills/fast_clocks.c"),
-            bad_reads: Preload::compile("drills/bad_reads.c"),
-            dir,
-        };
-        (0..plan.zones.len() + SPARES).for_each(|place| site.add_machine(plan, place, authority.as_ref()));
+    /// Founds the cluster of a plan.
+    pub async fn found(plan: &Plan, equipment: Rc<Equipment>) -> Self {
+        let desk = equipment.network.add_host();
+        let mut site = Self { clock: equipment.clock, machines: Vec::new(), http: equipment.http(), desk, equipment };
+        (0..plan.zones.len() + SPARES).for_each(|place| site.add_machine(plan, place));
 
         let seeds =
             Vec::from_iter(site.machines.iter().take(plan.zones.len().min(3)).map(|it| it.process.address.clone()));
@@ -132,12 +70,13 @@ impl Site {
         site
     }
 
-    fn add_machine(&mut self, plan: &Plan, place: usize, authority: Option<&Authority>) {
+    fn add_machine(&mut self, plan: &Plan, place: usize) {
         let name = format!("machine-{}", place + 1);
-        let disk = Disk::mount(self.dir.path().join(&name));
-        let process = Process::new(&name, "server", self.dir.path()).of_version(&program());
-        let mut process = self.network.place(Party::Store(place), process);
-        let [etcd_address, _] = self.network.further_port(Party::Store(place), &process);
+        let disk = Disk::mount(self.equipment.dir.join(&name));
+        let host = self.equipment.network.add_host();
+        let [address, status_address, etcd_address] = PORTS.map(|port| format!("{}:{port}", host.address()));
+        let mut process =
+            self.equipment.server(&name, &disk.bad_reads).inside(host.namespace(), address, status_address);
         process.data_dir = disk.data_dir();
         process.set("ETCD__ADDR", &etcd_address);
         process.set("RAFTSTORE__TICK_MS", &self.clock.tick_ms().to_string());
@@ -148,16 +87,9 @@ impl Site {
         if plan.has(Feature::SlowSnapshots) {
             process.set("SERVER__SNAP_IO_MAX_BYTES_PER_SEC", SLOW_RATE);
         }
-        let libraries = [&self.fast_clocks, &self.bad_reads].map(|preload| preload.library().display().to_string());
-        process = process.variable("LD_PRELOAD", &libraries.join(":"));
-        process = process.variable("DRILL_BAD_READS", disk.bad_reads.to_str().unwrap());
-        for (name, value) in self.clock.variables() {
-            process = process.variable(name, &value);
-        }
-        let host = SanType::IpAddress(etcd_address.split_once(':').unwrap().0.parse().unwrap());
-        let files = authority.map(|it| it.issue(self.dir.path(), &name, |params| params.subject_alt_names.push(host)));
+        let files = self.equipment.certify(&name, &host);
         let process = files.iter().fold(process, Process::secured);
-        self.machines.push(Machine::new(process, etcd_address, disk, files.map(|files| files.cert), self.clock));
+        self.machines.push(Machine::new(process, host, etcd_address, disk, files.map(|files| files.cert), self.clock));
     }
 
     pub async fn turn_on(&mut self, feature: Feature) {
@@ -199,23 +131,17 @@ impl Site {
         self.machines.iter().position(|machine| machine.stores_ever.contains(&store))
     }
 
-    /// Runs `raftyard ctl` against all machines in use. Its output is the error if the command fails.
-    pub async fn ctl(&self, words: &[&str]) -> Result<String, String> {
+    /// Starts `raftyard ctl` against all machines in use.
+    pub fn start_ctl(&self, words: &[&str]) -> Job {
         let addresses = Vec::from_iter(self.in_use().map(|machine| machine.process.address.as_str()));
-        let mut command = Command::new(program());
-        command.args(["ctl", "--pd", &addresses.join(",")]);
-        if let Some(files) = &self.certificate {
-            command
-                .arg("--ca-path")
-                .arg(&files.ca)
-                .arg("--cert-path")
-                .arg(&files.cert)
-                .arg("--key-path")
-                .arg(&files.key);
-        }
-        command.args(words).env("LD_PRELOAD", self.fast_clocks.library()).envs(self.clock.variables());
-        let (status, said) = tokio::task::spawn_blocking(|| Program::run(command, "").end()).await.unwrap();
-        if status.success() { Ok(said) } else { Err(said) }
+        let mut command = self.equipment.ctl(&addresses, self.equipment.operator.as_ref());
+        command.args(words);
+        Job::start(command, &self.desk, tempfile::tempfile_in(&self.equipment.dir).unwrap())
+    }
+
+    /// Runs `raftyard ctl`. Its output is the error if the command fails.
+    pub async fn ctl(&self, words: &[&str]) -> Result<String, String> {
+        self.start_ctl(words).finish().await
     }
 
     /// Repeats a command until it succeeds.
@@ -223,24 +149,14 @@ impl Site {
         until(&words.join(" "), async || self.ctl(words).await).await;
     }
 
-    pub fn kill_machine(&mut self, place: usize) {
-        self.machines[place].halt(State::Dead);
-        self.network.set_isolated(Party::Store(place), true);
-    }
-
+    /// The pairs of machines that lose each other's packets, with the lower place first.
     pub fn cuts(&self) -> impl Iterator<Item = (usize, usize)> {
-        self.cuts.iter().copied()
+        let pairs = (0..self.machines.len()).flat_map(|other| (0..other).map(move |one| (one, other)));
+        pairs.filter(|(one, other)| self.machines[*one].host.is_cut_from(&self.machines[*other].host))
     }
 
-    pub fn set_cut(&mut self, one: usize, other: usize, is_cut: bool) {
-        let pair = (one.min(other), one.max(other));
-        let is_new = if is_cut { self.cuts.insert(pair) } else { self.cuts.remove(&pair) };
-        // The interface of a dead machine has forgotten its cuts.
-        for (from, to) in [(one, other), (other, one)] {
-            if is_new && self.machines[from].state != State::Dead {
-                self.network.set_cut(Party::Store(from), Party::Store(to), is_cut);
-            }
-        }
+    pub fn set_cut(&self, one: usize, other: usize, is_cut: bool) {
+        self.machines[one].host.set_cut(&self.machines[other].host, is_cut);
     }
 }
 
@@ -251,9 +167,4 @@ impl Drop for Site {
             machine.disk.unmount();
         }
     }
-}
-
-/// `DRILL_PROGRAM` names another program than the one that was built with the tests.
-fn program() -> std::path::PathBuf {
-    env::var_os("DRILL_PROGRAM").map_or_else(this_version, Into::into)
 }

@@ -10,8 +10,9 @@ use serde_json::json;
 
 use super::judge::{Failure, Oracle};
 use super::machine::State;
-use super::plan::{Feature, Plan};
+use super::plan::Plan;
 use super::site::Site;
+use super::words::Feature;
 use crate::etcd::calls::{base64, with_prefix};
 use crate::support::noise::noise;
 use crate::support::wait::until;

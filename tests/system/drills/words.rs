@@ -1,0 +1,111 @@
+//! The words of a plan, and what each one means.
+
+use std::str::FromStr;
+
+/// Defines an enum whose variants are words of a plan.
+macro_rules! words {
+    ($(#[$doc:meta])* $name:ident { $($(#[$variant_doc:meta])* $variant:ident = $word:literal,)+ }) => {
+        $(#[$doc])*
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum $name {
+            $($(#[$variant_doc])* $variant,)+
+        }
+
+        impl $name {
+            pub const ALL: &[Self] = &[$(Self::$variant),+];
+
+            pub fn word(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $word,)+
+                }
+            }
+        }
+
+        impl FromStr for $name {
+            type Err = String;
+
+            fn from_str(word: &str) -> Result<Self, String> {
+                let known = || Vec::from_iter(Self::ALL.iter().map(|known| known.word())).join(", ");
+                let found = Self::ALL.iter().find(|known| known.word() == word);
+                found.copied().ok_or_else(|| format!("{word:?} is none of {}", known()))
+            }
+        }
+    };
+}
+
+words! {
+    /// What is special about the cluster or its operator.
+    Feature {
+        /// No two replicas of a region may share a zone.
+        Isolation = "isolation",
+        /// All schedulers are paused.
+        Paused = "paused",
+        /// One store may lead no region.
+        Evicted = "evicted",
+        /// The copy of one region takes longer than the timeout of an operator's step.
+        SlowSnapshots = "slow-snapshots",
+        /// The servers were started again without their labels, which the cluster remembers.
+        DroppedLabels = "dropped-labels",
+        /// The cluster has so few keys that no store has flushed them.
+        Young = "young",
+        /// The operator comes only when the coordinator has given the silent stores up.
+        Late = "late",
+        /// The operator takes any remedy that is possible, and not the first one.
+        AnyRemedy = "any-remedy",
+        /// A tenant fills its quota. It follows its error, and deletes its keys.
+        TidyTenant = "tidy-tenant",
+        /// The same, but the tenant has root run the command of the error.
+        AskingTenant = "asking-tenant",
+        /// The same, but the tenant does nothing, and the operator follows health.
+        IdleTenant = "idle-tenant",
+    }
+}
+
+impl Feature {
+    /// A plan has at most one of these.
+    pub const TENANTS: [Self; 3] = [Self::TidyTenant, Self::AskingTenant, Self::IdleTenant];
+}
+
+words! {
+    /// What goes wrong. It lasts until the operator ends it.
+    Fault {
+        /// The machine is gone for good, with its disk.
+        Dead = "dead",
+        /// Someone has stopped the service.
+        Stopped = "stopped",
+        /// The process stands still, with open sockets.
+        Frozen = "frozen",
+        /// All packets are lost between the victims and one other server, or all others.
+        CutLink = "cut-link",
+        /// The server comes back with an empty disk.
+        EmptiedDisk = "emptied-disk",
+        FlippedBit = "flipped-bit",
+        /// Each read of one place in a table fails with EIO.
+        BadSector = "bad-sector",
+        /// A compaction reads one bit wrongly, a single time. All files stay whole.
+        WrongRead = "wrong-read",
+        /// Clients write until the cluster refuses their writes.
+        FilledByClients = "filled-by-clients",
+        /// Another program's file takes nearly all of the disk.
+        FilledByFile = "filled-by-file",
+        /// The server crashes, and comes back without the disk of its folder `log`.
+        MissingLog = "missing-log",
+        /// The server crashes, and comes back without its certificate. The cluster of such a plan has TLS.
+        MissingCertificate = "missing-certificate",
+    }
+}
+
+words! {
+    /// Whom a fault hits, by the role before the first fault.
+    Victim {
+        /// The server that leads the coordinator.
+        Coordinator = "coordinator",
+        /// Another server. If possible, it is one that the earlier fault has spared.
+        Follower = "follower",
+        /// The first server, which is the only one of its zone.
+        Lone = "lone",
+        /// The last server, and all others of its zone.
+        Zone = "zone",
+        All = "all",
+    }
+}
