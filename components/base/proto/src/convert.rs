@@ -146,13 +146,19 @@ impl From<coordinator::Bounds> for Bounds {
 impl From<types::ClusterRole> for coordinator::ClusterRole {
     fn from(role: types::ClusterRole) -> Self {
         let [since, epoch, heard, caught_up, consistent_from] = role.to_numbers();
-        Self { since, epoch, heard, caught_up, consistent_from }
+        let band = types::Band::number(role.band);
+        let fault = types::StandbyFault::number(role.fault);
+        Self { since, epoch, heard, caught_up, consistent_from, band, fault }
     }
 }
 
 impl From<coordinator::ClusterRole> for types::ClusterRole {
     fn from(role: coordinator::ClusterRole) -> Self {
-        Self::from_numbers([role.since, role.epoch, role.heard, role.caught_up, role.consistent_from])
+        Self {
+            band: types::Band::of_number(role.band),
+            fault: types::StandbyFault::of_number(role.fault),
+            ..Self::from_numbers([role.since, role.epoch, role.heard, role.caught_up, role.consistent_from])
+        }
     }
 }
 

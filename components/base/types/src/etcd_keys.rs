@@ -26,6 +26,8 @@ pub const COMPACTED: &[u8] = b"etcd/compacted";
 /// The key that holds the id of the cluster whose TSO gave the stored revisions, and the revision at which the first
 /// gateway began. Another id shows that the keys are a copy (E9).
 pub const OWNER: &[u8] = b"etcd/id";
+/// The key that exists from a reset until a gateway has revoked all leases. Unlike [`OWNER`], a standby copies it (E9).
+pub const RESET: &[u8] = b"etcd/reset";
 /// The key that exists while the restore of an etcd snapshot is unfinished. It holds the id of that restore (M2).
 pub const RESTORING: &[u8] = b"etcd/restoring";
 
@@ -36,7 +38,9 @@ mod tests {
 
     #[test]
     fn the_prefixes_fit_together() {
-        assert!([KEYS, LEASES, MEMBERS, TICKET, COMPACTED, OWNER, RESTORING].iter().all(|key| key.starts_with(ALL)));
+        assert!(
+            [KEYS, LEASES, MEMBERS, TICKET, COMPACTED, OWNER, RESET, RESTORING].iter().all(|key| key.starts_with(ALL))
+        );
         assert!([KEYS, LEASES, MEMBERS, TICKET].iter().all(|prefix| prefix.len() == KEYS.len() && prefix.len() < 8));
         assert_eq!(KeyRange::prefix(KEYS).end, KEYS_END);
     }

@@ -14,5 +14,8 @@ pub const QUOTAS: u32 = 2;
 pub const ETCD_FILES: u32 = 2;
 /// Each store refuses the writes of clients in a standby (M8).
 pub const STANDBY: u32 = 2;
+/// Each coordinator keeps the band of its timestamps and the faults of standbys, and each etcd gateway knows the marker
+/// of a reset (M19, M20, E9).
+pub const FAILOVER: u32 = 3;
 /// The level of this program.
-pub const NEWEST: u32 = REBUILD;
+pub const NEWEST: u32 = FAILOVER;

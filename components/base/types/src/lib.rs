@@ -8,6 +8,7 @@
 //! the helpers.
 
 pub mod backoff;
+mod band;
 pub mod bounds;
 pub mod capacities;
 pub mod causes;
@@ -40,6 +41,7 @@ pub mod role;
 mod safe_points;
 pub mod seed;
 pub mod split;
+mod standby_fault;
 pub mod store_state;
 pub mod system;
 pub mod time;
@@ -48,6 +50,7 @@ pub mod ttl;
 pub mod units;
 pub mod utf16;
 
+pub use band::Band;
 pub use bounds::Bounds;
 pub use capacities::Capacities;
 pub use column_family::ColumnFamily;
@@ -68,6 +71,7 @@ pub use request::{CommandOutput, Growth, RequestHeader, Responder, WriteOutput, 
 pub use role::{ClusterRole, RoleChange};
 pub use safe_points::SafePoints;
 pub use split::{NewRegion, NewRegionIds, SplitPlan, SplitRegions};
+pub use standby_fault::StandbyFault;
 pub use store_state::StoreState;
 pub use system::{RecordChanges, Records};
 pub use time::{Instant, Uptime};

@@ -1,6 +1,8 @@
 //! The role of a transactional cluster: a primary, or a standby that only its replicator may write (M8).
 
-use crate::Timestamp;
+use std::time::Duration;
+
+use crate::{Band, StandbyFault, Timestamp};
 
 /// What the coordinator keeps of the role. The default is a primary that has never been a standby.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -15,6 +17,10 @@ pub struct ClusterRole {
     pub caught_up: Timestamp,
     /// An earlier snapshot may have a part of a transaction (M10). It is `MAX` while the present has one.
     pub consistent_from: Timestamp,
+    /// The band of the cluster's timestamps. A cluster gets one at its first failover, and then always has one (M19).
+    pub band: Option<Band>,
+    /// Why this standby is not fit to take over, as its replicator has last seen it (M20).
+    pub fault: Option<StandbyFault>,
 }
 
 /// A compare-and-swap of the role. A late copy of it has no effect.
@@ -22,7 +28,8 @@ pub struct ClusterRole {
 pub struct RoleChange {
     /// The epoch that the cluster must have.
     pub expected: Timestamp,
-    /// With a later epoch, any role. With the same epoch, only a later report.
+    /// With a later epoch, any role. With the same epoch, only a later report. The time of a report may lie up to
+    /// [`ClusterRole::LEASE`] ahead, and the TSO then skips that time (M9).
     pub role: ClusterRole,
     /// With a later epoch, this moves the oracle above a timestamp of another cluster, and ends the history (U12).
     pub above: Option<Timestamp>,
@@ -33,6 +40,9 @@ impl ClusterRole {
     pub const STANDBY_HOLD: &str = "standby/";
     /// The name of a standby's hold on its own last consistent state (M13).
     pub const FALLBACK_HOLD: &str = "standby-fallback";
+    /// After the coordinator has answered "primary", an etcd gateway uses the timestamps of this time without asking
+    /// again. So a new epoch is fully in force only when the TSO has advanced by this time (M9).
+    pub const LEASE: Duration = Duration::from_secs(2);
 
     /// Whether clients may not write.
     pub fn is_standby(&self) -> bool {
@@ -61,10 +71,16 @@ impl ClusterRole {
         [self.since, self.epoch, self.heard, self.caught_up, self.consistent_from].map(Timestamp::get)
     }
 
-    /// The other way.
+    /// The role with these timestamps, and with neither a band nor a fault.
     pub fn from_numbers(numbers: [u64; 5]) -> Self {
         let [since, epoch, heard, caught_up, consistent_from] = numbers.map(Timestamp);
-        Self { since, epoch, heard, caught_up, consistent_from }
+        Self { since, epoch, heard, caught_up, consistent_from, band: None, fault: None }
+    }
+
+    /// The role of a primary with a new epoch. Only the band stays.
+    #[must_use]
+    pub fn promoted(self, epoch: Timestamp) -> Self {
+        Self { epoch, band: self.band, ..Self::default() }
     }
 }
 

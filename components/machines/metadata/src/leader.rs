@@ -283,7 +283,8 @@ impl Leader {
 
     /// Takes a batch of timestamps. Returns `None` if the batch must wait for a higher bound.
     fn next_timestamps(&mut self, count: u32, at: Moment) -> Option<Result<Timestamp, CoordinatorError>> {
-        let outcome = self.oracle.take(count, at, self.meta.timestamp_bound_ms).transpose()?;
+        let outcome =
+            self.oracle.take(count, at, self.meta.timestamp_bound_ms, self.meta.safe_points.role.band).transpose()?;
         if outcome.is_ok() {
             self.totals.timestamps += u64::from(count);
         }
@@ -498,6 +499,7 @@ impl Leader {
     pub(crate) fn plan_write(&mut self, config: &CoordinatorConfig, latest: Moment) -> Option<Plan> {
         let bound_ms = self.meta.timestamp_bound_ms;
         let needs_bound = !self.waiting.is_empty() || self.oracle.bound_is_low(latest, bound_ms);
+        let is_first_bound = needs_bound && self.oracle.has_resumed_at(bound_ms);
         let id_ceiling = ids::ceiling(self.meta.id_bound, self.known_ids(latest.now));
         let can_reserve = self.ids.bound_ahead().min(id_ceiling) > self.meta.id_bound;
         let needs_ids = self.meta.layout.is_some() && self.ids.is_low(self.meta.id_bound) && can_reserve;
@@ -525,6 +527,9 @@ impl Leader {
         };
         if bound_ms == 0 && self.meta.cluster.kind != ClusterKind::Raw {
             meta_update.note_birth(latest);
+        }
+        if is_first_bound {
+            meta_update.extend_holds(latest);
         }
         if needs_bound {
             meta_update.set_timestamp_bound(bound);

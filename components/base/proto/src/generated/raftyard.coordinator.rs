@@ -58,7 +58,7 @@ pub struct AdvanceHistoryRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AdvanceHistoryResponse {}
-/// The timestamps of `types::ClusterRole`.
+/// The fields of `types::ClusterRole`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClusterRole {
     #[prost(uint64, tag = "1")]
@@ -71,6 +71,11 @@ pub struct ClusterRole {
     pub caught_up: u64,
     #[prost(uint64, tag = "5")]
     pub consistent_from: u64,
+    /// The numbers of `types::Band` and `types::StandbyFault`, or zero for none.
+    #[prost(uint64, tag = "6")]
+    pub band: u64,
+    #[prost(uint64, tag = "7")]
+    pub fault: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeRoleRequest {

@@ -7,7 +7,7 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use super::{Condition, GENERAL_PAGE, Remedy};
-use crate::StoreId;
+use crate::{ClusterId, StoreId};
 
 /// The fields of one remedy.
 #[derive(Deserialize, Serialize)]
@@ -26,6 +26,12 @@ enum Act {
     Run {
         args: Vec<String>,
     },
+    RunAt {
+        cluster: u64,
+        args: Vec<String>,
+    },
+    StartReplicator,
+    RepairSiteLink,
     Start(Store),
     Stop(Store),
     ReplaceDisk(Store),
@@ -91,6 +97,12 @@ impl From<Remedy> for Fields {
         let irreversible = remedy.is_irreversible();
         let act = match remedy {
             Remedy::Run { args, .. } | Remedy::RunIrreversible { args, .. } => Act::Run { args },
+            Remedy::RunAt { cluster, step } => match Self::from(*step).act {
+                Act::Run { args } => Act::RunAt { cluster: cluster.0, args },
+                _ => Act::Inspect { page: GENERAL_PAGE.to_owned() },
+            },
+            Remedy::StartReplicator => Act::StartReplicator,
+            Remedy::RepairSiteLink => Act::RepairSiteLink,
             Remedy::Start { store } => Act::Start(Store::of(store)),
             Remedy::Stop { store } => Act::Stop(Store::of(store)),
             Remedy::ReplaceDisk { store, .. } => Act::ReplaceDisk(Store::of(store)),
@@ -110,11 +122,15 @@ impl From<Received> for Remedy {
     fn from(received: Received) -> Self {
         let unknown = || Self::inspect(GENERAL_PAGE);
         let Received::Known(Fields { act, only_if, irreversible }) = received else { return unknown() };
+        let run = |args| match only_if {
+            Some(only_if) if irreversible => Self::RunIrreversible { args, only_if },
+            _ => Self::Run { args, only_if },
+        };
         let remedy = match act {
-            Act::Run { args } => match only_if {
-                Some(only_if) if irreversible => Self::RunIrreversible { args, only_if },
-                _ => Self::Run { args, only_if },
-            },
+            Act::Run { args } => run(args),
+            Act::RunAt { cluster, args } => run(args).at(ClusterId(cluster)),
+            Act::StartReplicator => Self::StartReplicator,
+            Act::RepairSiteLink => Self::RepairSiteLink,
             Act::Start(store) => Self::Start { store: store.id() },
             Act::Stop(store) => Self::Stop { store: store.id() },
             Act::ReplaceDisk(store) => Self::ReplaceDisk { store: store.id(), only_if },

@@ -14,7 +14,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 pub use self::words::Advice;
-use crate::StoreId;
+use crate::{ClusterId, StoreId};
 
 /// The page for a problem whose server names no remedy, or one that this release does not know.
 pub const GENERAL_PAGE: &str = "docs/alerts.md#alerts";
@@ -43,6 +43,12 @@ pub enum Remedy {
     Run { args: Vec<String>, only_if: Option<Condition> },
     /// The same, for a command that cannot be undone.
     RunIrreversible { args: Vec<String>, only_if: Condition },
+    /// Run a command at the other cluster of a primary and its standby. `step` is `Run` or `RunIrreversible`.
+    RunAt { cluster: ClusterId, step: Box<Remedy> },
+    /// Start the replicator of a standby cluster.
+    StartReplicator,
+    /// Repair the network between a standby's replicator and the primary.
+    RepairSiteLink,
     /// Start a store's server, or let its stopped process go on.
     Start { store: Option<StoreId> },
     /// Stop a store's server, and keep its data.
@@ -77,6 +83,20 @@ impl Remedy {
     /// A command without a condition. Spaces separate its arguments.
     pub fn run(command: &str) -> Self {
         Self::Run { args: split(command), only_if: None }
+    }
+
+    /// A command with a condition. Spaces separate its arguments.
+    pub fn run_if(command: &str, only_if: Condition) -> Self {
+        Self::Run { args: split(command), only_if: Some(only_if) }
+    }
+
+    /// The same command for another cluster. A step that is no command stays as it is.
+    #[must_use]
+    pub fn at(self, cluster: ClusterId) -> Self {
+        match self {
+            Self::Run { .. } | Self::RunIrreversible { .. } => Self::RunAt { cluster, step: Box::new(self) },
+            other => other,
+        }
     }
 
     /// A command that cannot be undone. Spaces separate its arguments.
@@ -126,6 +146,7 @@ impl Remedy {
         match self {
             Self::Run { only_if, .. } | Self::ReplaceDisk { only_if, .. } => *only_if,
             Self::RunIrreversible { only_if, .. } => Some(*only_if),
+            Self::RunAt { step, .. } => step.condition(),
             Self::DeleteKeys { .. } => Some(Condition::NotWanted),
             _ => None,
         }
@@ -133,7 +154,10 @@ impl Remedy {
 
     /// Whether the step cannot be undone.
     pub const fn is_irreversible(&self) -> bool {
-        matches!(self, Self::RunIrreversible { .. } | Self::DeleteKeys { .. })
+        match self {
+            Self::RunAt { step, .. } => step.is_irreversible(),
+            _ => matches!(self, Self::RunIrreversible { .. } | Self::DeleteKeys { .. }),
+        }
     }
 
     /// Whether the step changes nothing.

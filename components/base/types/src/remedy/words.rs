@@ -41,9 +41,10 @@ impl fmt::Display for Remedy {
             write!(f, "if {}, ", premise(self, condition))?;
         }
         match self {
-            Self::Run { args, .. } | Self::RunIrreversible { args, .. } => {
-                write!(f, "run `raftyard ctl {}`", Vec::from_iter(args.iter().map(|arg| quoted(arg))).join(" "))
-            }
+            Self::Run { .. } | Self::RunIrreversible { .. } => write!(f, "run `{}`", command(self)),
+            Self::RunAt { cluster, .. } => write!(f, "run `{}` at cluster {}", command(self), cluster.0),
+            Self::StartReplicator => f.write_str("start `raftyard ctl standby replicate` for the standby"),
+            Self::RepairSiteLink => f.write_str("repair the network between the replicator and the primary"),
             Self::Start { store } => write!(f, "start {}", one(*store)),
             Self::Stop { store } => write!(f, "stop {} and keep its data", one(*store)),
             Self::ReplaceDisk { store, .. } => {
@@ -101,23 +102,36 @@ fn clause(remedies: &[Remedy]) -> String {
     }
 }
 
+/// The arguments of `raftyard ctl`, or none for a step that is no command.
+fn arguments(remedy: &Remedy) -> &[String] {
+    match remedy {
+        Remedy::Run { args, .. } | Remedy::RunIrreversible { args, .. } => args,
+        Remedy::RunAt { step, .. } => arguments(step),
+        _ => &[],
+    }
+}
+
+fn command(remedy: &Remedy) -> String {
+    format!("raftyard ctl {}", Vec::from_iter(arguments(remedy).iter().map(|arg| quoted(arg))).join(" "))
+}
+
 /// A condition as a statement about the thing that the step gives up.
 fn premise(remedy: &Remedy, condition: Condition) -> String {
-    let thing = match remedy {
-        Remedy::Run { args, .. } | Remedy::RunIrreversible { args, .. } => {
-            match Vec::from_iter(args.iter().map(String::as_str))[..] {
-                ["store", "rebuild", store] => format!("the data of store {store} are"),
-                ["store", _, store, ..] => format!("store {store} is"),
-                ["recover", "--failed", stores, ..] if stores.contains(',') => "the failed stores are".to_owned(),
-                ["recover", "--failed", store, ..] => format!("store {store} is"),
-                ["hold", _, ClusterRole::FALLBACK_HOLD] => "the way back to the last consistent state is".to_owned(),
-                ["hold", ..] => "the hold's owner is".to_owned(),
-                ["upgrade", ..] => "a way back to the earlier release is".to_owned(),
-                _ => "it is".to_owned(),
-            }
-        }
-        Remedy::DeleteKeys { .. } => "some keys are".to_owned(),
-        _ => "its data are".to_owned(),
+    let thing = match Vec::from_iter(arguments(remedy).iter().map(String::as_str))[..] {
+        ["store", "rebuild", store] => format!("the data of store {store} are"),
+        ["store", _, store, ..] => format!("store {store} is"),
+        ["recover", "--failed", stores, ..] if stores.contains(',') => "the failed stores are".to_owned(),
+        ["recover", "--failed", store, ..] => format!("store {store} is"),
+        ["hold", _, ClusterRole::FALLBACK_HOLD] => "the way back to the last consistent state is".to_owned(),
+        ["hold", ..] => "the hold's owner is".to_owned(),
+        ["upgrade", ..] => "a way back to the earlier release is".to_owned(),
+        ["standby", "create", ..] => "the standby's present data are".to_owned(),
+        ["standby", "fence"] => "the primary's present data are".to_owned(),
+        ["standby", "failover", ..] => "the primary is".to_owned(),
+        ["auth", "disable"] => "the standby's access control is".to_owned(),
+        [] if matches!(remedy, Remedy::DeleteKeys { .. }) => "some keys are".to_owned(),
+        [] => "its data are".to_owned(),
+        _ => "it is".to_owned(),
     };
     match condition {
         Condition::LostForGood => format!("{thing} lost for good"),

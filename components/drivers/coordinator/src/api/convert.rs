@@ -341,7 +341,7 @@ mod tests {
     #[test]
     fn a_lapsed_barrier_is_no_barrier() {
         let barrier = |expires_unix_ms, unix_ms| {
-            let point = Barrier { at: Timestamp(5), expires_unix_ms };
+            let point = Barrier { at: Timestamp(5), expires_unix_ms, fault: None };
             gc_barrier(&Bytes::from_static(b"backup"), point, unix_ms).map(|barrier| barrier.ttl_seconds)
         };
         assert_eq!(barrier(2000, 2000), None);

@@ -4,6 +4,7 @@
 //! The coordinator raises the bound before the timestamps reach it, so a timestamp needs no write. A new leadership
 //! begins at the durable bound, which is above every earlier timestamp. The wall clock can only move the physical part
 //! forward. The logical part counts within a millisecond, and overflows into the physical part.
+//! After a failover it counts only within the cluster's *band*, which is one half of its first 4,096 values (M19).
 //!
 //! The TTLs of Percolator locks are measured by the physical part, so it must not stand still. While the wall clock is
 //! behind, the physical part goes on at half the speed of the monotonic clock, and the wall clock catches up in the end
@@ -12,7 +13,7 @@
 
 use std::time::Duration;
 
-use types::{Instant, Timestamp};
+use types::{Band, Instant, Timestamp, planted};
 
 use crate::contract::error::CoordinatorError;
 use crate::contract::request::Moment;
@@ -46,6 +47,13 @@ pub(crate) fn bound_behind(physical_ms: u64, ahead_ms: u64) -> u64 {
     physical_ms.saturating_add(ahead_ms).min(MAX_PHYSICAL_MS + 1)
 }
 
+/// Returns the logical part above which a batch of `count` timestamps begins, and the last one that it may have.
+fn logical_limits(band: Option<Band>, count: u32) -> (u32, u32) {
+    let limits = band.map(|band| (band.floor(), band.logical_parts().end - 1));
+    // Only TiKV's clients ask for a batch that is larger than a band, and their timestamps are no etcd revisions.
+    limits.filter(|(floor, last)| floor + count <= *last).unwrap_or((0, MAX_TIMESTAMPS))
+}
+
 /// The allocator's state: the newest timestamp that was given, from which the next one follows.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TimestampOracle {
@@ -76,6 +84,11 @@ impl TimestampOracle {
     /// Creates an allocator that continues at a durable bound. It gives no timestamp before a larger bound is durable.
     pub(crate) fn resume(bound_ms: u64) -> Self {
         Self { newest: Timestamp::from_parts(bound_ms, 0), resumed_ms: bound_ms, pace: None }
+    }
+
+    /// Returns whether this leadership has begun at the given bound.
+    pub(crate) fn has_resumed_at(&self, bound_ms: u64) -> bool {
+        self.resumed_ms == bound_ms
     }
 
     /// From now on, lets the physical part advance while the wall clock is behind: at half speed, or at full speed if
@@ -120,12 +133,15 @@ impl TimestampOracle {
         count: u32,
         at: Moment,
         bound_ms: u64,
+        band: Option<Band>,
     ) -> Result<Option<Timestamp>, CoordinatorError> {
         assert!((1..=MAX_TIMESTAMPS).contains(&count), "the size of a batch is checked before it waits");
         let present = self.present(at);
-        let (physical_ms, logical) = match present.logical() + count {
-            logical if logical <= MAX_TIMESTAMPS => (present.physical_ms(), logical),
-            _ => (present.physical_ms() + 1, count),
+        planted!("timestamps-ignore-band", band = None);
+        let (floor, last) = logical_limits(band, count);
+        let (physical_ms, logical) = match present.logical().max(floor) + count {
+            logical if logical <= last => (present.physical_ms(), logical),
+            _ => (present.physical_ms() + 1, floor + count),
         };
         if physical_ms > MAX_PHYSICAL_MS {
             return Err(CoordinatorError::Exhausted { what: "timestamps" });
@@ -181,7 +197,7 @@ mod tests {
     fn the_clock_pulls_and_the_count_pushes() {
         let mut oracle = oracle(10);
         let mut take = |count, unix_ms| {
-            let newest = oracle.take(count, at(unix_ms), FAR).expect("not exhausted").expect("below the bound");
+            let newest = oracle.take(count, at(unix_ms), FAR, None).expect("not exhausted").expect("below the bound");
             (newest.physical_ms(), newest.logical())
         };
         assert_eq!(take(1, 0), (10, 1));
@@ -193,18 +209,33 @@ mod tests {
     }
 
     #[test]
+    fn each_batch_that_fits_a_band_lies_in_it() {
+        let mut rng = types::seed::Rng::new(5);
+        for band in [Band::Lower, Band::Upper] {
+            let mut oracle = oracle(10);
+            for step in 0..5000 {
+                let count = [1, 1, 2, 256, 1024, 10_000][rng.below(6) as usize];
+                let newest = oracle.take(count, at(step / 3), FAR, Some(band)).expect("not exhausted");
+                let last = newest.expect("below the bound").logical();
+                let is_within = [last + 1 - count, last].iter().all(|logical| band.logical_parts().contains(logical));
+                assert_eq!(is_within, count <= 1024, "{count} timestamps up to {last} in {band:?}");
+            }
+        }
+    }
+
+    #[test]
     fn the_bound_is_never_reached() {
         let mut oracle = oracle(10);
-        assert_eq!(oracle.take(1, at(0), 10), Ok(None));
-        assert!(oracle.take(1, at(0), 11).expect("it is below the limit").is_some());
-        assert_eq!(oracle.take(1, at(11), 11), Ok(None));
-        assert!(oracle.take(1, at(10), 11).expect("a refused batch takes nothing").is_some());
+        assert_eq!(oracle.take(1, at(0), 10, None), Ok(None));
+        assert!(oracle.take(1, at(0), 11, None).expect("it is below the limit").is_some());
+        assert_eq!(oracle.take(1, at(11), 11, None), Ok(None));
+        assert!(oracle.take(1, at(10), 11, None).expect("a refused batch takes nothing").is_some());
     }
 
     #[test]
     fn a_mad_clock_is_not_believed() {
         let mut oracle = oracle(10);
-        let newest = oracle.take(1, at(u64::MAX), FAR).expect("not exhausted").expect("below the bound");
+        let newest = oracle.take(1, at(u64::MAX), FAR, None).expect("not exhausted").expect("below the bound");
         assert_eq!(newest.physical_ms(), 10);
         assert_eq!(oracle.bound_ahead(at(u64::MAX)), BOUND_AHEAD_MS);
     }
@@ -212,8 +243,8 @@ mod tests {
     #[test]
     fn the_end_is_an_error() {
         let mut oracle = oracle(MAX_PHYSICAL_MS);
-        assert!(oracle.take(MAX_TIMESTAMPS, at(0), FAR).expect("the last batch").is_some());
-        assert_eq!(oracle.take(1, at(0), FAR), Err(CoordinatorError::Exhausted { what: "timestamps" }));
+        assert!(oracle.take(MAX_TIMESTAMPS, at(0), FAR, None).expect("the last batch").is_some());
+        assert_eq!(oracle.take(1, at(0), FAR, None), Err(CoordinatorError::Exhausted { what: "timestamps" }));
         assert_eq!(oracle.bound_ahead(at(0)), FAR);
     }
 
@@ -223,7 +254,7 @@ mod tests {
         oracle.keep_pace(at(0));
         let mut take = |micros: u64, unix_ms: u64| {
             let at = Moment { now: Instant::ORIGIN + std::time::Duration::from_micros(micros), unix_ms };
-            oracle.take(1, at, FAR).expect("not exhausted").expect("below the bound").physical_ms()
+            oracle.take(1, at, FAR, None).expect("not exhausted").expect("below the bound").physical_ms()
         };
         // Ten requests in each millisecond, and a clock that begins one second behind.
         for step in 0..=30_000 {

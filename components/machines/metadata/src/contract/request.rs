@@ -13,7 +13,7 @@ use proto::pdpb::StoreStats;
 use types::request::Unanswered;
 use types::{
     Bounds, ClusterKind, ClusterRole, InstanceId, Instant, NewRegionIds, RegionDescriptor, RegionId, Responder,
-    RoleChange, SafePoints, StoreId, StoreState, Timestamp,
+    RoleChange, SafePoints, StandbyFault, StoreId, StoreState, Timestamp,
 };
 
 use crate::contract::error::CoordinatorError;
@@ -375,6 +375,15 @@ pub enum Change {
         /// Receives whether the barrier exists.
         reply: Reply<bool>,
     },
+    /// Stores in the hold of a standby why that standby is not fit to take over, or that it is fit (M20).
+    NoteStandbyFault {
+        /// The name of the hold's barrier.
+        name: Bytes,
+        /// The fault, if there is one.
+        fault: Option<StandbyFault>,
+        /// Receives whether there is such a hold.
+        reply: Reply<bool>,
+    },
     /// Removes a barrier.
     DeleteBarrier {
         /// The barrier's name.
@@ -497,7 +506,7 @@ impl Change {
             Self::AdvanceGcSafePoint { reply, .. } => reply.answer(Err(error)),
             Self::AdvanceTxnSafePoint { reply, .. } => reply.answer(Err(error)),
             Self::SetBarrier { reply, .. } => reply.answer(Err(error)),
-            Self::RenewBarrier { reply, .. } => reply.answer(Err(error)),
+            Self::RenewBarrier { reply, .. } | Self::NoteStandbyFault { reply, .. } => reply.answer(Err(error)),
             Self::DeleteBarrier { reply, .. } => reply.answer(Err(error)),
             Self::UpdateServiceSafePoint { reply, .. } => reply.answer(Err(error)),
         }

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use types::Timestamp;
+use types::{StandbyFault, Timestamp};
 
 /// The most barriers at a time. The bound is large because each store may have one.
 pub const MAX_BARRIERS: usize = 16 << 10;
@@ -47,11 +47,18 @@ pub struct Barrier {
     pub at: Timestamp,
     /// When the barrier expires, in milliseconds since the Unix epoch; `u64::MAX` for never.
     pub expires_unix_ms: u64,
+    /// In the hold of a standby, why that standby is not fit to take over (M20).
+    pub fault: Option<StandbyFault>,
 }
 
 impl Barrier {
     pub(crate) fn new(at: Timestamp, unix_ms: u64, ttl: Duration) -> Self {
-        Self { at, expires_unix_ms: unix_ms.saturating_add(u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX)) }
+        let expires_unix_ms = unix_ms.saturating_add(u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
+        Self { at, expires_unix_ms, fault: None }
+    }
+
+    pub(crate) fn expired(at: Timestamp) -> Self {
+        Self { at, expires_unix_ms: 0, fault: None }
     }
 
     /// Returns whether the barrier has expired at the time `unix_ms`.

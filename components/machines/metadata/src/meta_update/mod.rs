@@ -14,6 +14,7 @@ mod kind;
 mod level;
 mod repair;
 mod safe_points;
+mod standby;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -130,6 +131,7 @@ impl MetaUpdate<'_> {
             Change::RenewBarrier { name, at: timestamp, ttl, reply } => {
                 reply.hold(self.renew_barrier(at, name, timestamp, ttl))
             }
+            Change::NoteStandbyFault { name, fault, reply } => reply.hold(Ok(self.note_standby_fault(name, fault))),
             Change::DeleteBarrier { name, reply } => reply.hold(Ok(self.delete_barrier(&name))),
             Change::UpdateServiceSafePoint { service, ttl_seconds, safe_point, reply } => {
                 reply.hold(self.update_service(at, service, ttl_seconds, safe_point))

@@ -9,10 +9,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use types::seed::Seed;
-use types::{ClusterKind, ClusterRole, RoleChange, SafePoints, Timestamp, level, planted};
+use types::{ClusterKind, SafePoints, Timestamp, level};
 
 use super::MetaUpdate;
-use crate::allocate::timestamp::believed;
 use crate::contract::error::CoordinatorError;
 use crate::contract::request::Moment;
 use crate::contract::safe_point::{
@@ -58,38 +57,6 @@ impl MetaUpdate<'_> {
         }
     }
 
-    /// Changes the cluster's role by compare-and-swap, and returns the role after the request (M8).
-    pub(super) fn change_role(&mut self, at: Moment, change: RoleChange) -> Result<ClusterRole, CoordinatorError> {
-        let refuse = |reason: &str| Err(CoordinatorError::Invalid { reason: reason.to_owned() });
-        if self.meta.cluster.kind != ClusterKind::TXN {
-            return refuse("only a transactional cluster can be a standby, or have one");
-        } else if self.meta.level.reached < level::STANDBY {
-            return refuse("an earlier release would write in a standby: run `raftyard ctl upgrade finish` first");
-        } else if change.role.epoch > self.oracle.present(at) {
-            return refuse("an epoch must be a timestamp of this cluster");
-        } else if change.above.is_some_and(|above| believed(above.physical_ms()) != above.physical_ms()) {
-            return refuse("the timestamps of the other cluster are centuries ahead");
-        }
-        let (present, mut role) = (self.meta.safe_points.role, change.role);
-        if present.takes(&change) {
-            // A new epoch of a standby means that a new replicator (the process that copies the primary's changes)
-            // takes over. Snapshots before `consistent_from` may have parts of transactions. The old replicator may
-            // have raised that timestamp since the new one read the role, so keep the larger value.
-            if role.epoch != present.epoch && role.is_standby() {
-                role.consistent_from = role.consistent_from.max(present.consistent_from);
-            }
-            if let Some(above) = change.above {
-                planted!("promotion-keeps-timestamps", above = Timestamp::ZERO);
-                self.oracle.pass(above);
-                if !planted!("promotion-keeps-history") {
-                    self.end_history(at);
-                }
-            }
-            self.set_safe_points(at, SafePoints { role, ..self.meta.safe_points });
-        }
-        Ok(self.meta.safe_points.role)
-    }
-
     /// Ends the barriers, and moves the transaction safe point above all given timestamps. That ends all watches and
     /// running transactions, which may have seen writes that are lost now (U12).
     pub(super) fn end_history(&mut self, at: Moment) {
@@ -128,7 +95,7 @@ impl MetaUpdate<'_> {
         Ok(TxnAdvance { old, new, blocker: blocker.map(|(name, _)| name.clone()) })
     }
 
-    fn set_safe_points(&mut self, at: Moment, points: SafePoints) {
+    pub(super) fn set_safe_points(&mut self, at: Moment, points: SafePoints) {
         let old = self.meta.safe_points;
         assert!(points.gc >= old.gc && points.txn >= old.txn, "T18: safe points only advance");
         if points == self.meta.safe_points {
@@ -160,9 +127,10 @@ impl MetaUpdate<'_> {
         if self.meta.barriers.len() >= MAX_BARRIERS && !self.meta.barriers.contains_key(&name) {
             return Err(CoordinatorError::Busy { queue: "the list of barriers" });
         }
-        let barrier = Barrier::new(timestamp.max(self.meta.safe_points.txn), self.barrier_time_ms(at), ttl);
-        if !self.meta.barriers.contains_key(&name) {
-            self.check_space(Record::Barrier(name.clone(), barrier).bytes())?;
+        let mut barrier = Barrier::new(timestamp.max(self.meta.safe_points.txn), self.barrier_time_ms(at), ttl);
+        match self.meta.barriers.get(&name) {
+            Some(old) => barrier.fault = old.fault,
+            None => self.check_space(Record::Barrier(name.clone(), barrier).bytes())?,
         }
         self.put_barrier(name, barrier);
         Ok(barrier)
@@ -183,7 +151,24 @@ impl MetaUpdate<'_> {
         Ok(exists)
     }
 
-    fn put_barrier(&mut self, name: Bytes, barrier: Barrier) {
+    /// Extends the holds of standbys and log backups by the time for which the cluster was down (K17). Their owners
+    /// could not renew them meanwhile, and no old versions have piled up. A new leader must call this before it raises
+    /// the bound of the timestamps, because that bound shows when the last leader stopped.
+    pub(crate) fn extend_holds(&mut self, at: Moment) {
+        let stopped_ms = self.meta.timestamp_bound_ms;
+        let downtime_ms = self.barrier_time_ms(at).saturating_sub(stopped_ms);
+        if downtime_ms == 0 {
+            return;
+        }
+        for (name, barrier) in Arc::clone(&self.meta.barriers).iter() {
+            if outlasts_its_time(name) && !barrier.is_expired(stopped_ms) {
+                let expires_unix_ms = barrier.expires_unix_ms.saturating_add(downtime_ms);
+                self.put_barrier(name.clone(), Barrier { expires_unix_ms, ..*barrier });
+            }
+        }
+    }
+
+    pub(super) fn put_barrier(&mut self, name: Bytes, barrier: Barrier) {
         self.write(&Record::Barrier(name.clone(), barrier));
         Arc::make_mut(&mut self.meta.barriers).insert(name, barrier);
     }
@@ -197,7 +182,7 @@ impl MetaUpdate<'_> {
         let logical = Seed(self.meta.cluster.id.0).hash(&instances) as u32 & Timestamp::MAX_LOGICAL;
         let birth = Timestamp::from_parts(self.oracle.present(at).physical_ms().saturating_sub(1), logical);
         self.oracle.pass(birth);
-        self.put_barrier(Bytes::from_static(BIRTH), Barrier { at: birth, expires_unix_ms: 0 });
+        self.put_barrier(Bytes::from_static(BIRTH), Barrier::expired(birth));
     }
 
     pub(super) fn delete_barrier(&mut self, name: &[u8]) -> Option<Barrier> {

@@ -74,7 +74,7 @@ impl Meta {
             stores.chain(settings).chain(evictions).chain(rules).chain(rebuilds).map(|record| record.bytes()).sum();
         // There may be many barriers, so compute their size without encoding them. Each has its name in its key and in
         // its value.
-        let nameless = Record::Barrier(Bytes::new(), Barrier { at: Timestamp::ZERO, expires_unix_ms: 0 }).bytes();
+        let nameless = Record::Barrier(Bytes::new(), Barrier::expired(Timestamp::ZERO)).bytes();
         let barriers: usize = self.barriers.keys().map(|name| nameless + 2 * name.len()).sum();
         FIXED_RECORDS_BYTES + others + barriers + self.policy.bytes.len()
     }

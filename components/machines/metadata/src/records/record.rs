@@ -8,8 +8,8 @@ use placement::{LabelConstraint, LabelOp, Rule, Scheduler};
 use proto::coordinator::Damage;
 use types::codec::{DecodeError, Reader, Writer};
 use types::{
-    ClusterId, ClusterKind, ClusterRole, InstanceId, KeyRange, RegionDescriptor, SafePoints, StoreId, StoreState, Term,
-    Timestamp, level,
+    Band, ClusterId, ClusterKind, ClusterRole, InstanceId, KeyRange, RegionDescriptor, SafePoints, StandbyFault,
+    StoreId, StoreState, Term, Timestamp, level,
 };
 
 use crate::contract::pause::Pause;
@@ -28,6 +28,10 @@ const KIND_VERSION: u8 = 2;
 const HISTORY_VERSION: u8 = 2;
 /// The format version of safe points that also have the cluster's role, primary or standby (M8).
 const ROLE_VERSION: u8 = 3;
+/// The format version of safe points whose role has a band of timestamps, or the fault of a standby (M19, M20).
+const BAND_VERSION: u8 = 4;
+/// The format version of a barrier that has the fault of a standby (M20).
+const FAULT_VERSION: u8 = 2;
 
 const CLUSTER_TAG: u8 = 0x01;
 const CLAIM_TAG: u8 = 0x02;
@@ -188,6 +192,8 @@ impl Record {
     fn version(&self) -> u8 {
         match self {
             Self::Cluster(cluster) if cluster.kind != ClusterKind::Raw => KIND_VERSION,
+            Self::Barrier(_, barrier) if barrier.fault.is_some() => FAULT_VERSION,
+            Self::SafePoints(points) if points.role.band.is_some() || points.role.fault.is_some() => BAND_VERSION,
             Self::SafePoints(points) if points.role != ClusterRole::default() => ROLE_VERSION,
             Self::SafePoints(points) if points.history.is_some() => HISTORY_VERSION,
             _ => COORDINATOR_FORMAT_VERSION,
@@ -218,15 +224,21 @@ impl Record {
             Self::Level(level) => record.u32(level.demanded).u32(level.reached),
             Self::SafePoints(SafePoints { gc, txn, history, role }) => {
                 let mut numbers = vec![gc.0, txn.0];
-                if self.version() == ROLE_VERSION {
+                if self.version() >= ROLE_VERSION {
                     numbers.extend(role.to_numbers());
                     numbers.push(u64::from(history.is_some()));
                 }
                 numbers.extend(history.map(Timestamp::get));
+                if self.version() == BAND_VERSION {
+                    numbers.extend([Band::number(role.band), StandbyFault::number(role.fault)]);
+                }
                 numbers.into_iter().fold(record, Writer::u64)
             }
             Self::Setting(name, value) => record.bytes(name.as_bytes()).bytes(value.as_bytes()),
-            Self::Barrier(name, barrier) => record.bytes(name).u64(barrier.at.0).u64(barrier.expires_unix_ms),
+            Self::Barrier(name, Barrier { at, expires_unix_ms, fault }) => {
+                let record = record.bytes(name).u64(at.0).u64(*expires_unix_ms);
+                if fault.is_some() { record.u64(StandbyFault::number(*fault)) } else { record }
+            }
             Self::Pause(scheduler, pause) => record.bytes(scheduler.name().as_bytes()).u64(remaining_ms(*pause)),
             Self::Eviction(store) => record.u64(store.0),
             Self::Rule(rule) => write_rule(record, rule),
@@ -268,7 +280,8 @@ impl Record {
         })?;
         let newest = match tag {
             CLUSTER_TAG => KIND_VERSION,
-            SAFE_POINTS_TAG => ROLE_VERSION,
+            SAFE_POINTS_TAG => BAND_VERSION,
+            BARRIER_TAG => FAULT_VERSION,
             _ => COORDINATOR_FORMAT_VERSION,
         };
         let (version, mut reader) = Reader::open(name, newest, value, crc32fast::hash)?;
@@ -331,7 +344,11 @@ fn read_fields(tag: u8, version: u8, reader: &mut Reader<'_>) -> Result<Record, 
         SAFE_POINTS_TAG => Record::SafePoints(read_safe_points(version, reader)?),
         BARRIER_TAG => Record::Barrier(
             Bytes::copy_from_slice(reader.bytes()?),
-            Barrier { at: Timestamp(reader.u64()?), expires_unix_ms: reader.u64()? },
+            Barrier {
+                at: Timestamp(reader.u64()?),
+                expires_unix_ms: reader.u64()?,
+                fault: if version == FAULT_VERSION { StandbyFault::of_number(reader.u64()?) } else { None },
+            },
         ),
         SETTING_TAG => Record::Setting(read_text(reader, "name")?, read_text(reader, "value")?),
         PAUSE_TAG => Record::Pause(read_name(reader, "scheduler", Scheduler::from_name)?, read_pause(reader)?),
@@ -355,12 +372,17 @@ fn read_fields(tag: u8, version: u8, reader: &mut Reader<'_>) -> Result<Record, 
 fn read_safe_points(version: u8, reader: &mut Reader<'_>) -> Result<SafePoints, DecodeError> {
     let (gc, txn) = (Timestamp(reader.u64()?), Timestamp(reader.u64()?));
     let (mut role, mut has_history) = ([0; 5], version == HISTORY_VERSION);
-    if version == ROLE_VERSION {
+    if version >= ROLE_VERSION {
         role.iter_mut().try_for_each(|number| reader.u64().map(|read| *number = read))?;
         has_history = reader.u64()? != 0;
     }
     let history = if has_history { Some(Timestamp(reader.u64()?)) } else { None };
-    Ok(SafePoints { gc, txn, history, role: ClusterRole::from_numbers(role) })
+    let mut role = ClusterRole::from_numbers(role);
+    if version == BAND_VERSION {
+        role.band = Band::of_number(reader.u64()?);
+        role.fault = StandbyFault::of_number(reader.u64()?);
+    }
+    Ok(SafePoints { gc, txn, history, role })
 }
 
 fn write_store(record: Writer, store: &StoreRecord) -> Writer {
@@ -519,8 +541,25 @@ mod tests {
     use super::*;
 
     fn samples() -> Vec<Record> {
-        [first_samples(), scheduling_samples(), hosting_samples(), level_samples(), policy_samples(), rebuild_samples()]
-            .concat()
+        [
+            first_samples(),
+            scheduling_samples(),
+            hosting_samples(),
+            level_samples(),
+            policy_samples(),
+            rebuild_samples(),
+            standby_samples(),
+        ]
+        .concat()
+    }
+
+    fn standby_samples() -> Vec<Record> {
+        let fault = Some(StandbyFault::RightsOff);
+        let role = ClusterRole { band: Some(Band::Upper), fault, ..ClusterRole::from_numbers([4, 5, 6, 7, 8]) };
+        vec![
+            Record::SafePoints(SafePoints { gc: Timestamp(2), txn: Timestamp(3), history: Some(Timestamp(1)), role }),
+            Record::Barrier(Bytes::from_static(b"standby"), Barrier { at: Timestamp(3), expires_unix_ms: 4, fault }),
+        ]
     }
 
     fn rebuild_samples() -> Vec<Record> {
@@ -614,7 +653,10 @@ mod tests {
                 peers: vec![Peer::voter(5.into(), 1.into())],
             }),
             Record::SafePoints(SafePoints { gc: Timestamp(1), txn: Timestamp(2), ..SafePoints::default() }),
-            Record::Barrier(Bytes::from_static(b"backup"), Barrier { at: Timestamp(3), expires_unix_ms: 4 }),
+            Record::Barrier(
+                Bytes::from_static(b"backup"),
+                Barrier { at: Timestamp(3), expires_unix_ms: 4, fault: None },
+            ),
             Record::Setting("replication.max-replicas".to_owned(), "5".to_owned()),
         ]
     }
@@ -624,7 +666,7 @@ mod tests {
         for record in samples() {
             let (key, value) = (record.key(), record.encode());
             assert_eq!(Record::decode(&key, &value), Ok(record.clone()));
-            // Both versions of the safe points have one key.
+            // All versions of the safe points have one key.
             let others = samples().into_iter().filter(|other| {
                 *other != record && !matches!((other, &record), (Record::SafePoints(_), Record::SafePoints(_)))
             });
@@ -670,6 +712,7 @@ mod tests {
             (level_samples(), include_str!("../../tests/golden/level.v1.txt")),
             (policy_samples(), include_str!("../../tests/golden/policy.v1.txt")),
             (rebuild_samples(), include_str!("../../tests/golden/rebuild.v1.txt")),
+            (standby_samples(), include_str!("../../tests/golden/standby.level-3.txt")),
         ] {
             let actual: Vec<String> =
                 samples.iter().map(|record| format!("{} {}", hex(&record.key()), hex(&record.encode()))).collect();

@@ -1,8 +1,10 @@
 //! Tests how an upgrade raises the cluster's level (its cluster version, C17), and two features that need the level:
 //! the history point (the GC safe point of etcd's keys, E15), and the cluster's role as primary or standby (M8).
 
+use std::time::Duration;
+
 use proto::pdpb::StoreStats;
-use types::{ClusterKind, ClusterRole, RoleChange, StoreId, Timestamp, level};
+use types::{Band, ClusterKind, ClusterRole, RoleChange, StandbyFault, StoreId, Timestamp, level};
 
 use super::bench::{Bench, config_of, description};
 use crate::{Change, CoordinatorConfig, PolicyRecord, PolicyStamp, Request, StoreDescription};
@@ -106,11 +108,56 @@ fn a_role_waits_for_its_level_and_a_promotion_passes_the_other_cluster() {
         let after_loss = bench.view().safe_points().role;
         assert!(after_loss.is_standby() && after_loss.epoch > role.epoch, "the replicator must learn of the loss");
 
-        let other = timestamp(&mut bench).plus(std::time::Duration::from_secs(3600));
+        let other = timestamp(&mut bench).plus(Duration::from_secs(3600));
         assert!(change_role(&mut bench, Some(Timestamp::MAX)).unwrap_err().contains("centuries"));
         assert!(!change_role(&mut bench, Some(other)).unwrap().is_standby());
         bench.restart();
         assert!(timestamp(&mut bench) > other && bench.view().safe_points().oldest_kept() >= other);
+    }
+}
+
+/// Sends a report of the standby's present owner.
+fn report_role(bench: &mut Bench, role: ClusterRole) -> ClusterRole {
+    let change = RoleChange { expected: role.epoch, role, above: None };
+    bench.ask(|reply| Change::ChangeRole { change, reply }).unwrap()
+}
+
+#[test]
+fn bands_and_faults_wait_for_their_level_and_outlast_a_restart() {
+    const HOLD: &str = "raftyard-hold-standby/7";
+    for level in [level::STANDBY, level::FAILOVER] {
+        let is_known = level == level::FAILOVER;
+        let mut bench = cluster(level);
+        let fault = Some(StandbyFault::RightsOff);
+        let note = |bench: &mut Bench| bench.ask(|reply| Change::NoteStandbyFault { name: HOLD.into(), fault, reply });
+        let renew = |bench: &mut Bench| {
+            let (at, ttl) = (timestamp(bench), Duration::from_secs(60));
+            bench.ask(|reply| Change::SetBarrier { name: HOLD.into(), at, ttl, reply }).unwrap().fault
+        };
+        assert_eq!(note(&mut bench), Ok(false), "a report sets no hold");
+        renew(&mut bench);
+        assert_eq!(note(&mut bench), Ok(is_known));
+        bench.restart();
+        assert_eq!(renew(&mut bench), fault.filter(|_| is_known));
+
+        let role = change_role(&mut bench, None).unwrap();
+        let role = ClusterRole { heard: timestamp(&mut bench), band: Some(Band::Upper), fault, ..role };
+        assert_eq!(report_role(&mut bench, role) == role, is_known);
+        // This request has no band, like that of an earlier release.
+        change_role(&mut bench, None).unwrap();
+        bench.restart();
+        assert_eq!(Band::Upper.logical_parts().contains(&timestamp(&mut bench).logical()), is_known);
+    }
+}
+
+#[test]
+fn a_report_lets_the_timestamps_skip_only_the_lease_of_a_role() {
+    let mut bench = cluster(level::STANDBY);
+    let role = change_role(&mut bench, None).unwrap();
+    for (ahead, is_skipped) in [(ClusterRole::LEASE, true), (2 * ClusterRole::LEASE, false)] {
+        let heard = timestamp(&mut bench).plus(ahead);
+        report_role(&mut bench, ClusterRole { heard, ..role });
+        assert_eq!(timestamp(&mut bench) > heard, is_skipped);
     }
 }
 

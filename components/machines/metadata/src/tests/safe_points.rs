@@ -230,7 +230,7 @@ fn barriers_hold_and_expire_while_the_clock_is_behind() {
 #[test]
 fn barriers_are_bounded_and_expired_ones_make_room() {
     let mut bench = Bench::of_kind(ClusterKind::TXN);
-    let barrier = Barrier { at: Timestamp(5), expires_unix_ms: bench.at.unix_ms + 30_000 };
+    let barrier = Barrier { at: Timestamp(5), expires_unix_ms: bench.at.unix_ms + 30_000, fault: None };
     // The record of the cluster's birth timestamp counts as one barrier.
     let records = (1..MAX_BARRIERS - 1).map(|store| crate::Record::Barrier(format!("store-{store}").into(), barrier));
     bench.durable.extend(records.map(|record| (record.key(), record.encode())));
@@ -294,4 +294,26 @@ fn the_birth_and_the_hold_of_a_log_backup_outlast_their_time_and_a_recovery() {
         assert!(set_barrier(&mut bench, "raftyard-birth", now).is_err());
         assert_eq!((bench.view().log_backups().count(), bench.view().birth()), (0, birth));
     }
+}
+
+/// A site is away for longer than its holds last. The hold of its standby then still keeps the lost writes (K17).
+#[test]
+fn the_time_of_a_cluster_that_is_down_does_not_count_against_the_hold_of_a_standby() {
+    const HOLD: &str = "raftyard-hold-standby/7";
+    let mut bench = Bench::of_kind(ClusterKind::TXN);
+    let checkpoint = timestamp(&mut bench).get();
+    set_barrier(&mut bench, HOLD, checkpoint + 1).unwrap();
+    set_barrier(&mut bench, "other", checkpoint).unwrap();
+    let blocker = |bench: &mut Bench| {
+        let now = timestamp(bench).get();
+        advance_txn(bench, now).unwrap().blocker
+    };
+    bench.at.unix_ms += 3_600_000;
+    bench.restart();
+    assert_eq!(blocker(&mut bench), Some(HOLD.into()));
+    bench.pass(2 * MINUTE);
+    assert_eq!(blocker(&mut bench), None, "the time of a running cluster counts");
+    bench.at.unix_ms += 3_600_000;
+    bench.restart();
+    assert_eq!(blocker(&mut bench), None, "a hold that has ended stays ended");
 }

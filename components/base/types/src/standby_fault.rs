@@ -1,0 +1,139 @@
+//! The reasons why a standby is not fit to take over, other than its lag, each with its remedies (M20).
+//!
+//! Only the replicator sees both clusters. So it finds the fault, and stores it at both coordinators, where health
+//! reads it. The errors of `raftyard ctl standby` have the same words and the same remedies.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::Remedy;
+use crate::remedy::Condition;
+
+/// Why a standby cannot take over with the data, the users and the rights of its primary. The numbers are stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum StandbyFault {
+    /// Rights are on at the primary, and off at the standby.
+    RightsOff = 1,
+    /// Rights are off at the primary, and on at the standby.
+    RightsOn = 2,
+    /// The copy of the users, roles and quotas fails again and again.
+    UsersLate = 3,
+    /// The primary is whole, but the standby can no longer get the changes since its checkpoint.
+    NeedsFullSync = 4,
+    /// A person has removed the standby's hold at the primary.
+    HoldRemoved = 5,
+    /// The standby has had a recovery after a lost quorum.
+    StandbyRecovered = 6,
+    /// The primary has had such a recovery, or another cluster answers in its place.
+    PrimaryChanged = 7,
+    /// A switchover has begun to fence the primary, and has not ended.
+    Switching = 8,
+    /// A setting keeps the standby from being a copy, or a later release has found a fault that this one does not know.
+    #[serde(other)]
+    Other = 9,
+}
+
+impl StandbyFault {
+    /// The page of the manual about these faults.
+    pub const PAGE: &str = "docs/reference/standby.md#the-standby-is-unfit";
+
+    /// All faults, in the order of their numbers.
+    pub const ALL: [Self; 9] = [
+        Self::RightsOff,
+        Self::RightsOn,
+        Self::UsersLate,
+        Self::NeedsFullSync,
+        Self::HoldRemoved,
+        Self::StandbyRecovered,
+        Self::PrimaryChanged,
+        Self::Switching,
+        Self::Other,
+    ];
+
+    /// The number that stands for a fault in a record or a message. Zero stands for none.
+    pub fn number(fault: Option<Self>) -> u64 {
+        fault.map_or(0, |fault| fault as u64)
+    }
+
+    /// The reverse of [`number`](Self::number).
+    pub fn of_number(number: u64) -> Option<Self> {
+        (number != 0).then(|| Self::ALL.into_iter().find(|fault| *fault as u64 == number).unwrap_or(Self::Other))
+    }
+
+    /// Returns the fault of a standby whose switch of rights differs from its primary's.
+    pub fn of_rights(at_primary: bool, at_standby: bool) -> Option<Self> {
+        match (at_primary, at_standby) {
+            (true, false) => Some(Self::RightsOff),
+            (false, true) => Some(Self::RightsOn),
+            _ => None,
+        }
+    }
+
+    /// Whether the keys are still copied in spite of this fault.
+    pub fn lets_keys_pass(self) -> bool {
+        matches!(self, Self::RightsOff | Self::RightsOn | Self::UsersLate)
+    }
+
+    /// The steps at the standby. A failover is among them only if the primary may have lost data, or may never answer
+    /// again. After each other fault the primary is whole and newer, and a failover would make a second primary.
+    pub fn remedies(self) -> Vec<Remedy> {
+        let copy_anew = Remedy::run_irreversible("standby create --replace", Condition::NotWanted);
+        let failover = |only_if| Remedy::run_irreversible("standby failover", only_if);
+        match self {
+            Self::RightsOff => vec![Remedy::run("auth enable")],
+            Self::RightsOn => vec![Remedy::run_if("auth disable", Condition::NotWanted), Remedy::inspect(Self::PAGE)],
+            Self::NeedsFullSync | Self::StandbyRecovered => vec![copy_anew, Remedy::inspect(Self::PAGE)],
+            Self::HoldRemoved => vec![Remedy::run("standby create"), Remedy::inspect(Self::PAGE)],
+            Self::PrimaryChanged => vec![failover(Condition::PrimaryLost), copy_anew, Remedy::inspect(Self::PAGE)],
+            // A fenced primary is no primary, but it may have writes that the standby lacks.
+            Self::Switching => vec![Remedy::run("standby switchover"), failover(Condition::LostForGood)],
+            Self::UsersLate | Self::Other => vec![Remedy::inspect(Self::PAGE)],
+        }
+    }
+
+    /// The step at the primary, if there is one. It must come before a failover.
+    pub fn remedy_at_primary(self) -> Option<Remedy> {
+        (self == Self::PrimaryChanged).then(|| Remedy::run_if("standby fence", Condition::NotWanted))
+    }
+}
+
+/// A clause in small letters.
+impl fmt::Display for StandbyFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::RightsOff => "rights are on only at the primary, so after a failover each client could use all keys",
+            Self::RightsOn => "rights are on only at the standby, so a failover would shut the primary's clients out",
+            Self::UsersLate => "users, roles and quotas are not copied, and the replicator's log says why",
+            Self::NeedsFullSync => "the standby can no longer get the changes since its checkpoint",
+            Self::HoldRemoved => "the standby's hold was removed at the primary, so the standby follows it no more",
+            Self::StandbyRecovered => "a recovery of the standby may have lost copied keys",
+            Self::PrimaryChanged => {
+                "the primary has had a recovery or was replaced, so the standby may be the best copy that is left"
+            }
+            Self::Switching => "a switchover has stopped half way, so the primary may take no writes",
+            Self::Other => "the replicator has stopped, and its log says why",
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fault_keeps_its_number_and_an_unknown_one_stays_a_fault() {
+        for (number, fault) in (1..).zip(StandbyFault::ALL) {
+            assert_eq!((StandbyFault::number(Some(fault)), StandbyFault::of_number(number)), (number, Some(fault)));
+        }
+        assert_eq!([0, 99].map(StandbyFault::of_number), [None, Some(StandbyFault::Other)]);
+    }
+
+    #[test]
+    fn a_whole_primary_gets_no_rival() {
+        let is_failover = |remedy: &Remedy| remedy.to_string().contains("standby failover");
+        let with_failover = StandbyFault::ALL.into_iter().filter(|fault| fault.remedies().iter().any(is_failover));
+        assert_eq!(Vec::from_iter(with_failover), [StandbyFault::PrimaryChanged, StandbyFault::Switching]);
+    }
+}
