@@ -73,7 +73,7 @@ pub async fn reset(admin: &AdminClient, client: &txn::Client, cluster: ClusterId
     let is_foreign =
         owner(client).await?.is_some_and(|record| !record.is_empty() && !etcd::is_adopted(&record, cluster));
     if !is_foreign {
-        let is_used = etcd::reset(client).await?;
+        let is_used = etcd::reset(client, crate::ctl::upgrade::level(admin).await?).await?;
         if !is_used {
             return Ok(());
         }

@@ -57,7 +57,7 @@ async fn reset(args: &CtlArgs, admin: &AdminClient, kind: ClusterKind, output: O
             let client = client::layer::transactions(connect(args, args.timeout()).await?);
             let client = client.with_timeout(args.timeout());
             let reset = async {
-                let is_used = etcd::reset(&client).await?;
+                let is_used = etcd::reset(&client, super::upgrade::level(admin).await?).await?;
                 if is_used && !is_on {
                     etcd::delete_leased_keys(&client).await?;
                 }

@@ -155,7 +155,8 @@ pub async fn give_up(args: &CtlArgs, admin: &AdminClient, kind: ClusterKind, out
                 "The etcd port keeps the part of the keys that an unfinished restore has left, and ends all leases.",
             )?;
             let client = client::layer::transactions(connect(args, args.timeout()).await?).with_timeout(args.timeout());
-            finish(Some(&client), etcd::snapshot::give_up(&client).await.map_err(failure)).await?
+            let level = crate::ctl::upgrade::level(admin).await?;
+            finish(Some(&client), etcd::snapshot::give_up(&client, level).await.map_err(failure)).await?
         }
         // A question to the stores would decide the kind (T21).
         ClusterKind::Open => false,

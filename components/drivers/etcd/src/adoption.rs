@@ -3,16 +3,16 @@
 //! An etcd revision is derived from a commit timestamp, and a restore of a backup gives all keys new timestamps. The
 //! waiters of an etcd lock would lose their order, and a resumed watch would miss deletes. So the key `etcd/id`
 //! (`OWNER`) names the cluster. A gateway that finds another id there revokes all leases, compacts to the present, and
-//! writes its own cluster's id.
+//! writes its own cluster's id. It checks again after each promotion of a standby cluster, whose keys are copies too.
 //!
 //! This file also keeps the member list, which has the URL of each gateway.
 
 use bytes::Bytes;
 use txn::{Client, Transaction};
-use types::{ClusterId, KeyRange, StoreId, planted, successor};
+use types::{ClusterId, KeyRange, StoreId, level, planted, successor};
 
 use crate::context::Context;
-use crate::records::{self, COMPACTED, KEYS, MEMBERS, OWNER, RESTORING};
+use crate::records::{self, COMPACTED, KEYS, MEMBERS, OWNER, RESET, RESTORING};
 use crate::revision;
 
 /// The most leases that one transaction revokes.
@@ -25,15 +25,30 @@ const PAGE_KEYS: usize = 256;
 const UNFINISHED_RESTORE: &str = "the restore of an etcd snapshot is not finished: wait for it; if it has ended, restart \
     all servers without --etcd-addr, and repeat `raftyard ctl etcd restore FILE` or run `raftyard ctl etcd give-up`";
 
+/// Runs all steps of the adoption. Returns the revision at which the first gateway began.
+pub async fn complete(context: &Context) -> Result<i64, txn::Error> {
+    loop {
+        // The step itself may learn of a new epoch. It has then read too early, and is repeated.
+        let epoch = context.client().known_epoch();
+        if let Some(origin) = step(context).await?
+            && epoch == context.client().known_epoch()
+        {
+            context.note_adoption(epoch);
+            return Ok(origin);
+        }
+    }
+}
+
 /// Runs one transaction of the adoption. Returns `None` if more steps must follow, and otherwise the revision at which
 /// the first gateway began.
-pub async fn step(context: &Context) -> Result<Option<i64>, txn::Error> {
+async fn step(context: &Context) -> Result<Option<i64>, txn::Error> {
     let cluster = context.config.cluster.0 as i64;
     let body = |txn: Transaction| async move {
         // Each step reads `OWNER`, and so conflicts with the last step of another gateway, which writes that key. A
         // slow gateway therefore cannot revoke leases after a quick one has begun to serve.
         let record = txn.get(OWNER).await?;
-        if txn.get(RESTORING).await?.is_some() {
+        let is_promoted = context.origin().is_some();
+        if txn.get(RESTORING).await?.is_some() && !(is_promoted && planted!("promotion-serves-half-a-restore")) {
             return Err(txn::Error::Aborted { reason: UNFINISHED_RESTORE.to_owned() });
         }
         let present = txn.start_ts().map_or(0, revision::of);
@@ -41,8 +56,9 @@ pub async fn step(context: &Context) -> Result<Option<i64>, txn::Error> {
             return Err(txn::Error::Aborted { reason: "the coordinator's clock is before 2020: set it".to_owned() });
         }
         let owner = record.as_ref().and_then(records::decode_numbers);
-        if let Some(([_, origin], _)) = owner.filter(|([owner, _], _)| *owner == cluster) {
-            return Ok(Some(origin));
+        let own_origin = owner.filter(|([owner, _], _)| *owner == cluster).map(|([_, origin], _)| origin);
+        if own_origin.is_some() && txn.get(RESET).await?.is_none() {
+            return Ok(own_origin);
         }
         // If `OWNER` is absent, revoke nothing. Either the cluster is new, or a recovery after a lost quorum has lost
         // that key, and then other gateways may be serving the leases.
@@ -57,7 +73,13 @@ pub async fn step(context: &Context) -> Result<Option<i64>, txn::Error> {
             }
             return Ok(None);
         }
-        adopt_copy(&txn, context.config.cluster).await.map(|()| None)
+        txn.delete(RESET);
+        // A promoted standby has a member list of its own.
+        match own_origin {
+            Some(_) => begin_history(&txn, context.config.cluster).await?,
+            None => adopt_copy(&txn, context.config.cluster).await?,
+        }
+        Ok(None)
     };
     // A gateway must also begin to serve on a full disk, because the deletes that free it come through the gateway.
     context.client().adding_no_data().transact_with(Context::options(), body).await
@@ -120,15 +142,20 @@ pub fn is_adopted(record: &Bytes, cluster: ClusterId) -> bool {
 
 /// Makes the next gateway that starts treat the keys as a copy: it revokes all leases, and compacts to the present. Use
 /// this after a restore or a recovery has changed the keys, while no gateway runs. Returns false if the cluster has no
-/// data of a gateway.
+/// data of a gateway. `cluster_level` is the cluster version, which gates new features.
 ///
 /// # Errors
 /// Fails with the errors of a transaction. The call may then be repeated.
-pub async fn reset(client: &Client) -> Result<bool, txn::Error> {
+pub async fn reset(client: &Client, cluster_level: u32) -> Result<bool, txn::Error> {
     let body = |txn: Transaction| async move {
         let is_used = is_used(&txn).await?;
         if is_used {
             txn.put(OWNER, []);
+        }
+        // A standby does not copy `OWNER`, so it learns of the reset by a marker. A gateway of an earlier release would
+        // leave the marker behind, and a later gateway would then revoke living leases.
+        if is_used && cluster_level >= level::FAILOVER {
+            txn.put(RESET, []);
         }
         Ok(is_used)
     };

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -109,6 +109,9 @@ pub struct Context {
     /// The revision at which the cluster's first gateway began. The value arrives when this gateway is ready to serve
     /// (E9).
     origin: Shared<oneshot::Receiver<i64>>,
+    /// The cluster's epoch at which this gateway has last checked that the stored keys are fit to be served. A
+    /// promotion of a standby changes the epoch, and the gateway then checks again (E9).
+    adopted_epoch: AtomicU64,
 }
 
 impl Context {
@@ -123,6 +126,7 @@ impl Context {
             counts: Mutex::default(),
             candidates: Arc::default(),
             origin: origin.shared(),
+            adopted_epoch: AtomicU64::new(0),
         }
     }
 
@@ -139,7 +143,16 @@ impl Context {
     }
 
     pub fn is_ready(&self) -> bool {
-        self.origin().is_some()
+        self.origin().is_some() && !self.needs_adoption()
+    }
+
+    /// Returns whether the cluster has changed its role since this gateway has last adopted the stored keys.
+    pub fn needs_adoption(&self) -> bool {
+        self.client().known_epoch().0 != self.adopted_epoch.load(Ordering::Relaxed)
+    }
+
+    pub fn note_adoption(&self, epoch: Timestamp) {
+        self.adopted_epoch.store(epoch.0, Ordering::Relaxed);
     }
 
     pub fn origin(&self) -> Option<i64> {
@@ -151,7 +164,7 @@ impl Context {
         if self.client().is_standby() {
             return Err(Error::Standby);
         } else if let Some(origin) = self.origin() {
-            return Ok(origin);
+            return if self.needs_adoption() { Err(Error::NoLeader) } else { Ok(origin) };
         }
         let origin = self.host().before(self.host().now() + TIMEOUT, self.origin.clone()).await;
         origin.and_then(Result::ok).ok_or(Error::NoLeader)
@@ -185,6 +198,12 @@ impl Context {
             Some(origin) if wanted >= revision::LEAST_REAL => origin.max(compacted),
             _ => compacted,
         }
+    }
+
+    /// Returns whether a revision comes from the old primary that this cluster has replaced in a failover (M19). Such a
+    /// revision may be as recent as this cluster's own, but it stands for other keys.
+    pub fn is_foreign(&self, revision: i64) -> bool {
+        self.client().known_band().is_some_and(|band| revision::is_outside(revision, band))
     }
 
     /// Returns the timestamp whose snapshot shows the keys at a revision. No key was written before the first gateway

@@ -321,15 +321,26 @@ impl Front {
     }
 
     /// Asks the coordinator for the present revision, and whether the cluster is a primary or a standby. Also
-    /// prefetches start timestamps, which saves the next writes a round trip (N7).
+    /// prefetches start timestamps, which saves the next writes a round trip (N7). After the promotion of a standby,
+    /// this call adopts the copied keys, and the gateway serves only when it has succeeded (E9).
     pub async fn sync(&self) -> Result<(), Error> {
         let client = self.context.client();
         if client.is_standby() {
             client.renew_role().await?;
         }
+        if self.context.origin().is_some() && self.context.needs_adoption() {
+            self.adopt_again().await?;
+        }
         self.context.ready().await?;
         try_join3(client.timestamp(), client.prepare_commands(), client.renew_role()).await?;
         Ok(())
+    }
+
+    /// The primary may have been in the middle of a restore or a reset, and its markers were copied with the keys.
+    async fn adopt_again(&self) -> Result<(), Error> {
+        let adopted = adoption::complete(&self.context).await;
+        *self.start.failure.lock() = adopted.as_ref().err().map(cause_of);
+        adopted.map(drop).map_err(|_| Error::NoLeader)
     }
 }
 
@@ -338,22 +349,29 @@ fn member(store: StoreId, url: String) -> Member {
     Member { id: store.0, name, peer_ur_ls: vec![url.clone()], client_ur_ls: vec![url], is_learner: false }
 }
 
-/// Repeats the steps of the adoption until it is complete. Returns the revision at which the first gateway began.
+/// Repeats the adoption until it succeeds. Returns the revision at which the first gateway began.
 async fn adopt(context: &Context, start: &Startup, logger: &Logger) -> i64 {
     loop {
-        let cause = match adoption::step(context).await {
-            Ok(Some(origin)) => return origin,
-            Ok(None) => continue,
-            // An operator must fix this cause, so log it, but only once.
-            Err(txn::Error::Aborted { reason }) => {
-                if start.failure.lock().as_ref() != Some(&reason) {
-                    warn!(logger, "the etcd port does not serve yet"; "cause" => &reason);
-                }
-                reason
+        let error = match adoption::complete(context).await {
+            Ok(origin) => {
+                *start.failure.lock() = None;
+                return origin;
             }
-            Err(error) => error.to_string(),
+            Err(error) => error,
         };
-        *start.failure.lock() = Some(cause);
+        let cause = cause_of(&error);
+        let is_new = start.failure.lock().replace(cause.clone()).as_ref() != Some(&cause);
+        // An operator must fix the cause of an abort, so log it, but only once.
+        if is_new && matches!(error, txn::Error::Aborted { .. }) {
+            warn!(logger, "the etcd port does not serve yet"; "cause" => cause);
+        }
         context.host().sleep(PAUSE).await;
+    }
+}
+
+fn cause_of(error: &txn::Error) -> String {
+    match error {
+        txn::Error::Aborted { reason } => reason.clone(),
+        other => other.to_string(),
     }
 }

@@ -31,6 +31,9 @@ pub async fn range(
         return read(front, present, request, room).await;
     }
     let context = front.ok_or_else(|| Error::Unserved("only a front reads old revisions".to_owned()))?;
+    if context.is_foreign(request.revision) {
+        return Err(Error::Compacted.into());
+    }
     if request.revision > revision::of(present.snapshot().timestamp()) {
         return Err(Error::FutureRevision.into());
     }

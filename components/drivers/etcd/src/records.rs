@@ -23,6 +23,8 @@ pub const COMPACTED: Bytes = Bytes::from_static(etcd_keys::COMPACTED);
 pub const OWNER: Bytes = Bytes::from_static(etcd_keys::OWNER);
 /// The key that exists while the restore of an etcd snapshot is unfinished. It holds the id of that restore (M2).
 pub const RESTORING: Bytes = Bytes::from_static(etcd_keys::RESTORING);
+/// The key that exists from a reset until a gateway has revoked all leases. Unlike `OWNER`, a standby copies it (E9).
+pub const RESET: Bytes = Bytes::from_static(etcd_keys::RESET);
 /// The prefix of the clients' keys.
 pub const KEYS: &[u8] = etcd_keys::KEYS;
 /// The prefix of the records of leases.
@@ -206,7 +208,7 @@ mod tests {
         let all = stored_range(&client_range(&"\0".into(), &"\0".into()));
         assert!(all.contains(&stored_key(b"\xff\xff")));
         assert!(
-            [&COMPACTED[..], &OWNER, &RESTORING, &LEASES, MEMBERS]
+            [&COMPACTED[..], &OWNER, &RESET, &RESTORING, &LEASES, MEMBERS]
                 .iter()
                 .all(|key| key.starts_with(PREFIX) && !all.contains(key))
         );

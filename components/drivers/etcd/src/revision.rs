@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use types::Timestamp;
+use types::{Band, Timestamp};
 
 /// The beginning of 2020, in Unix milliseconds.
 const EPOCH_MS: u64 = 1_577_836_800_000;
@@ -15,6 +15,7 @@ const LOGICAL_BITS: u32 = 12;
 const LAST_LOGICAL: u32 = (1 << LOGICAL_BITS) - 1;
 
 const _: () = assert!(txn::LOGICAL_BOUND <= LAST_LOGICAL, "each command needs a revision of its own");
+const _: () = assert!(Band::Upper.logical_parts().end == LAST_LOGICAL, "the bands share the revisions' logical parts");
 
 /// A revision of January 2020. No cluster has given a smaller one, so a smaller number from a client is no real
 /// revision.
@@ -45,6 +46,12 @@ pub fn is_shared(revision: i64) -> bool {
     timestamp(revision).logical() == Timestamp::MAX_LOGICAL
 }
 
+/// Returns whether a cluster whose timestamps lie in `band` has not given this revision. A small number such as 1 is no
+/// real revision, and lies outside of no band.
+pub fn is_outside(revision: i64, band: Band) -> bool {
+    revision >= LEAST_REAL && !band.logical_parts().contains(&(revision as u32 & LAST_LOGICAL))
+}
+
 #[cfg(test)]
 mod tests {
     use types::seed::Rng;
@@ -53,6 +60,19 @@ mod tests {
 
     /// The beginning of 2089.
     const LATE_MS: u64 = 3_755_376_000_000;
+
+    #[test]
+    fn a_cursor_of_the_other_site_lies_outside_the_band() {
+        for old in [None, Some(Band::Lower), Some(Band::Upper)] {
+            let new = Band::after(old);
+            let first_of = |band: Option<Band>| of(Timestamp::from_parts(LATE_MS, band.map_or(0, Band::floor) + 1));
+            // A resolved ts may lie 1 below a timestamp, and a client resumes 1 above the revision that it has seen.
+            assert!((-1..1000).all(|step| is_outside(first_of(old) + step, new)), "{old:?}");
+            assert!((-256..1000).all(|step| !is_outside(first_of(Some(new)) + step, new)), "{old:?}");
+            let end_of_millisecond = of(Timestamp::from_parts(LATE_MS, Timestamp::MAX_LOGICAL));
+            assert!(is_outside(end_of_millisecond + 1, new) && !is_outside(1, new));
+        }
+    }
 
     #[test]
     fn a_revision_covers_exactly_the_timestamps_up_to_its_own() {

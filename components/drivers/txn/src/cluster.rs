@@ -90,6 +90,10 @@ pub struct RoleLease {
     /// Timestamps up to this one may be used without asking for the role again.
     pub until: AtomicU64,
     pub is_standby: AtomicBool,
+    /// The cluster's fencing token, which is new after each change of its role.
+    pub epoch: AtomicU64,
+    /// The number of the band in which the cluster's timestamps lie, or zero without a band (M19).
+    pub band: AtomicU64,
 }
 
 /// Access to the regions and the TSO, with the settings of one caller, such as its timeout.

@@ -11,17 +11,14 @@ use std::time::Duration;
 
 use futures::TryStreamExt;
 use layer::in_parallel;
-use types::{ClusterRole, KeyRange, RoleChange, Timestamp, planted};
+use types::{Band, ClusterRole, KeyRange, RoleChange, Timestamp, planted};
 
 use crate::client::Client;
 use crate::cluster::{ClusterSession, MAX_PARALLEL, RoleLease};
 use crate::error::Error;
 use crate::resolve_locks::{OldLocks, resolve_all};
 
-/// After the coordinator has answered "primary", a client uses timestamps for this long without asking again. So a new
-/// epoch is fully in force only after this time.
-const ROLE_LEASE: Duration = Duration::from_secs(2);
-/// The shortest sleep while `enforce_epoch` waits for `ROLE_LEASE` to pass.
+/// The shortest sleep of a wait for the TSO.
 const PAUSE: Duration = Duration::from_millis(10);
 
 impl ClusterSession {
@@ -32,12 +29,15 @@ impl ClusterSession {
     }
 
     async fn ask_role(&self, lease: &RoleLease, given: Timestamp) -> Result<(), Error> {
-        let is_standby = self.safe_points().await?.role.is_standby();
-        lease.is_standby.store(is_standby, Ordering::Relaxed);
-        if is_standby {
+        let role = self.safe_points().await?.role;
+        // Store the epoch and the band first, so that a caller who sees the new primary also sees them.
+        lease.epoch.store(role.epoch.0, Ordering::Relaxed);
+        lease.band.store(Band::number(role.band), Ordering::Relaxed);
+        lease.is_standby.store(role.is_standby(), Ordering::Release);
+        if role.is_standby() {
             return Err(Error::Standby);
         }
-        lease.until.fetch_max(given.plus(ROLE_LEASE).0, Ordering::Relaxed);
+        lease.until.fetch_max(given.plus(ClusterRole::LEASE).0, Ordering::Relaxed);
         Ok(())
     }
 }
@@ -64,7 +64,17 @@ impl Client {
 
     /// Returns whether the coordinator's last answer to a client from `only_in_primary` was "standby".
     pub fn is_standby(&self) -> bool {
-        self.cluster().role_lease.as_ref().is_some_and(|lease| lease.is_standby.load(Ordering::Relaxed))
+        self.cluster().role_lease.as_ref().is_some_and(|lease| lease.is_standby.load(Ordering::Acquire))
+    }
+
+    /// Returns the epoch in the coordinator's last answer to a client from `only_in_primary`, and otherwise zero.
+    pub fn known_epoch(&self) -> Timestamp {
+        Timestamp(self.cluster().role_lease.as_ref().map_or(0, |lease| lease.epoch.load(Ordering::Relaxed)))
+    }
+
+    /// Returns the band of timestamps in the coordinator's last answer to a client from `only_in_primary` (M19).
+    pub fn known_band(&self) -> Option<Band> {
+        Band::of_number(self.cluster().role_lease.as_ref()?.band.load(Ordering::Relaxed))
     }
 
     /// Returns the same client for the replicator. Its commits succeed only in a standby with exactly this epoch.
@@ -96,9 +106,24 @@ impl Client {
     /// # Errors
     /// When a region or the oracle does not answer within the timeout.
     pub async fn enforce_epoch(&self, epoch: Timestamp) -> Result<Timestamp, Error> {
+        self.timestamp_above(self.end_writers(epoch).await?).await
+    }
+
+    /// The first half of `enforce_epoch`. Returns the timestamp that the TSO must still pass.
+    ///
+    /// # Errors
+    /// When a region or the oracle does not answer within the timeout.
+    pub async fn end_writers(&self, epoch: Timestamp) -> Result<Timestamp, Error> {
         self.visit_regions(epoch, !planted!("fence-leaves-locks")).await?;
+        Ok(self.timestamp().await?.plus(ClusterRole::LEASE))
+    }
+
+    /// Waits until the TSO gives a timestamp above `end`, and returns it.
+    ///
+    /// # Errors
+    /// When the oracle does not answer within the timeout.
+    pub async fn timestamp_above(&self, end: Timestamp) -> Result<Timestamp, Error> {
         let mut now = self.timestamp().await?;
-        let end = now.plus(ROLE_LEASE);
         while now <= end {
             self.host().sleep(end.since(now).max(PAUSE)).await;
             now = self.timestamp().await?;

@@ -249,11 +249,11 @@ impl<'a> Restore<'a> {
 /// present (E9).
 ///
 /// Returns false if no restore is unfinished. No gateway may run during this call, because the keys of its living
-/// leases would be deleted too.
+/// leases would be deleted too. `cluster_level` is the cluster version, which gates new features.
 ///
 /// # Errors
 /// `Overtaken`, or `Txn`. The call may be repeated.
-pub async fn give_up(client: &Client) -> Result<bool, RestoreError> {
+pub async fn give_up(client: &Client, cluster_level: u32) -> Result<bool, RestoreError> {
     let take_over = |txn: Transaction| async move {
         let marker = txn.get(RESTORING).await?;
         let began = txn.start().await?;
@@ -265,7 +265,7 @@ pub async fn give_up(client: &Client) -> Result<bool, RestoreError> {
     };
     // Take the marker over first, so that a restore that is still running writes no more leased keys.
     let Some(began) = client.transact(take_over).await? else { return Ok(false) };
-    adoption::reset(client).await?;
+    adoption::reset(client, cluster_level).await?;
     adoption::delete_leased_keys(client).await?;
     let end = |txn: Transaction| async move {
         check_marker(txn.get(RESTORING).await?, began)?;

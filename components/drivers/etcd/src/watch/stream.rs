@@ -359,9 +359,13 @@ impl WatchStream {
             let Poll::Ready(record) = read.poll_unpin(task) else { return Ok(false) };
             *check = None;
             let start = request.start_revision;
-            let oldest = self.hub.context.oldest(record.unwrap_or(Err(Error::Timeout))?, start).max(self.broken + 1);
+            let context = &self.hub.context;
+            let oldest = context.oldest(record.unwrap_or(Err(Error::Timeout))?, start).max(self.broken + 1);
             if start < oldest {
                 self.cancel_compacted(id, oldest);
+            } else if context.is_foreign(start) && !planted!("foreign-cursor-resumes") {
+                // Some clients resume at the revision that the answer names, so that must be one of this cluster.
+                self.cancel_compacted(id, revision::of(context.client().newest_timestamp()));
             }
             return Ok(true);
         }

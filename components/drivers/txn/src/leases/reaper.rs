@@ -230,6 +230,11 @@ impl Task {
             if slot.is_held()
                 && let Some(Err(error)) = unless(slot.keep(), self.follow()).await
             {
+                // No watch opens at the etcd gateway of a standby, and no lease expires there. A reaper that kept its
+                // slot would count as stuck until a promotion, and a stuck reaper does not ask for the slot again.
+                if matches!(error, WatchError::Failed(Error::Standby)) && !planted!("standby-reaper-stays-stuck") {
+                    slot.give_up();
+                }
                 self.watch_error = Some(error.to_string());
             }
             if !slot.is_held() {

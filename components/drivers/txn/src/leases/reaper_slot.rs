@@ -94,6 +94,12 @@ impl ReaperSlot {
         self.state.lock().is_stuck = is_stuck;
     }
 
+    /// Drops the slot, until the next request for it.
+    pub fn give_up(&self) {
+        let mut state = self.state.lock();
+        (state.number, state.held_since) = (0, None);
+    }
+
     /// Asks the leader of the first TTL record whether this store is one of the three that track expiry. Without an
     /// answer, the store tracks expiry anyway: the leader may run a release without slots.
     pub async fn ask(&self) {

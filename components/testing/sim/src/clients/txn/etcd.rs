@@ -52,7 +52,7 @@ pub(super) fn reset_port(clients: &mut TxnClients) {
     clients.stop(WORKER);
     clients.start_immune(|user| async move {
         let reset = || async {
-            etcd::reset(&user.client).await?;
+            etcd::reset(&user.client, level::NEWEST).await?;
             etcd::delete_leased_keys(&user.client).await
         };
         while user.call("reset the etcd port", reset()).await.is_err() {
