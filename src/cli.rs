@@ -226,7 +226,13 @@ mod tests {
 
     /// The arguments of the remedies that have a user's text in them.
     fn removals_of_holds() -> Vec<Vec<String>> {
-        let hold = |name: &str| HoldRow { name: name.to_owned(), timestamp: 1, age_seconds: 9000, left_seconds: 0 };
+        let hold = |name: &str| HoldRow {
+            name: name.to_owned(),
+            timestamp: 1,
+            age_seconds: 9000,
+            left_seconds: 0,
+            standby_fault: None,
+        };
         let mut poll = overview::Poll { holds: ["a b", "--json"].map(hold).to_vec(), ..Default::default() };
         let now = overview::answers::StoreNow { collection: Some(Default::default()), ..Default::default() };
         poll.probes.answers.insert(1.into(), now);

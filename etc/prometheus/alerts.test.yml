@@ -439,6 +439,14 @@ tests:
       - {eval_time: 31m, expr: *firing, exp_samples: []}
       - {eval_time: 50m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardStandbyBehind"}', value: 1}]}
       - {eval_time: 90m, expr: *firing, exp_samples: []}
+  - name: RaftyardStandbyUnfit
+    interval: 1m
+    input_series:
+      - {series: 'raftyard_health_problems{kind="standby-unfit"}', values: 0x29 1x29 0x60}
+    promql_expr_test:
+      - {eval_time: 31m, expr: *firing, exp_samples: []}
+      - {eval_time: 50m, expr: *firing, exp_samples: [{labels: '{alertname="RaftyardStandbyUnfit"}', value: 1}]}
+      - {eval_time: 90m, expr: *firing, exp_samples: []}
   - name: RaftyardBackupBehind
     interval: 1m
     input_series:

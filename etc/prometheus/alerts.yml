@@ -391,6 +391,14 @@ groups:
           summary: "Run `raftyard ctl health` at the standby: a failover would lose more than a minute of writes, or cannot begin."
           runbook: docs/reference/standby.md#the-standby-is-behind
           runbook_url: "{{ $externalURL }}/user/viewer.html?reference/standby.md#the-standby-is-behind"
+      - alert: RaftyardStandbyUnfit
+        expr: sum by (cluster) (raftyard_health_problems{kind="standby-unfit"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Run `raftyard ctl health`, which names the cause and its remedy: the standby could not take over with the data, users and rights of its primary."
+          runbook: docs/reference/standby.md#the-standby-is-unfit
+          runbook_url: "{{ $externalURL }}/user/viewer.html?reference/standby.md#the-standby-is-unfit"
       - alert: RaftyardBackupBehind
         expr: sum by (cluster) (raftyard_health_problems{kind="backup-behind"}) > 0
         for: 5m

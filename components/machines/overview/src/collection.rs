@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use types::{ClusterRole, Timestamp};
+use types::{ClusterRole, StandbyFault, Timestamp};
 
 /// The barrier of a hold has this name, with the hold's name behind it. The crate `txn` sets such barriers.
 pub const HOLD_BARRIER: &str = "raftyard-hold-";
@@ -94,6 +94,9 @@ pub struct Standby {
     pub silent_seconds: u64,
     /// Whether the data have only whole transactions.
     pub is_consistent: bool,
+    /// Why the standby is not fit to take over, as its replicator has last seen it (M20).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fault: Option<StandbyFault>,
 }
 
 impl Standby {
@@ -103,6 +106,7 @@ impl Standby {
             lag_seconds: (role.caught_up != Timestamp::ZERO).then(|| present.since(role.caught_up).as_secs()),
             silent_seconds: present.since(role.heard.max(role.epoch)).as_secs(),
             is_consistent: role.is_consistent(),
+            fault: role.fault,
         })
     }
 }
@@ -125,6 +129,9 @@ pub struct Barrier {
     pub safe_point: u64,
     /// In seconds since the Unix epoch.
     pub expired_at: i64,
+    /// In the hold of a standby, why that standby is not fit to take over (M20).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub standby_fault: Option<StandbyFault>,
 }
 
 /// Who has set a barrier.

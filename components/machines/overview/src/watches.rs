@@ -4,7 +4,7 @@
 #![allow(missing_docs, reason = "fields are named as in the answers")]
 
 use serde::{Deserialize, Serialize};
-use types::{ClusterRole, Timestamp};
+use types::{ClusterRole, StandbyFault, Timestamp};
 
 pub use crate::collection::HOLD_BARRIER;
 use crate::collection::{Barrier, GcState};
@@ -37,6 +37,9 @@ pub struct HoldRow {
     pub age_seconds: u64,
     /// Until the hold expires. Zero for the expired hold of a log backup or a standby.
     pub left_seconds: u64,
+    /// In the hold of a standby, why that standby is not fit to take over.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub standby_fault: Option<StandbyFault>,
 }
 
 impl HoldRow {
@@ -55,6 +58,7 @@ impl HoldRow {
                 timestamp: barrier.safe_point,
                 age_seconds: present_ms.saturating_sub(Timestamp(barrier.safe_point).physical_ms()) / 1000,
                 left_seconds: u64::try_from(barrier.expired_at).ok()?.saturating_sub(present_ms / 1000),
+                standby_fault: barrier.standby_fault,
             })
         };
         let live = state.entries.iter().flatten().filter_map(hold).filter(|hold| hold.left_seconds > 0);

@@ -76,7 +76,7 @@ const MAIN: Table = &[
         regions/* region/id/* region/key/* operators operators/records operators/* config config/replicate
         config/schedule gc/safepoint heat upgrade balance balance/rules schedulers scheduler-config/*/list
         hotspot/regions/read hotspot/regions/write hotspot/stores"),
-    (Root, "POST /pd/api/v1/", "leader/resign leader/transfer/* store/*/state store/*/rebuild operators config
+    (Root, "POST /pd/api/v1/", "leader/resign leader/transfer/* store/*/state store/*/rebuild standbys/* operators config
         config/replicate config/schedule upgrade balance/pauses/* balance/evictions/* balance/rules schedulers
         schedulers/* scheduler-config/*/config"),
     (Root, "DELETE /pd/api/v1/", "store/* operators/* gc/safepoint/* balance/pauses/* balance/evictions/*

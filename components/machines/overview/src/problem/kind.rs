@@ -124,6 +124,8 @@ kinds! {
     SchedulersWait = "schedulers-wait", "docs/alerts.md#regions-have-no-leader",
     /// A standby is a minute behind, is not consistent, or has no primary.
     StandbyBehind = "standby-behind", "docs/reference/standby.md#the-standby-is-behind",
+    /// A standby could not take over with the data, the users and the rights of its primary.
+    StandbyUnfit = "standby-unfit", "docs/reference/standby.md#the-standby-is-unfit",
     /// The hold of a log backup has not moved for long.
     BackupBehind = "backup-behind", "docs/alerts.md#a-hold-is-old",
     /// A watch has waited for long for a lock, a region or the coordinator.

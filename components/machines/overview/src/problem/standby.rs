@@ -1,7 +1,7 @@
-//! The role of a standby, and its lag as both clusters know it (M15).
+//! The role of a standby, and its lag and its faults as both clusters know them (M15, M20).
 
-use types::Remedy;
 use types::remedy::Condition;
+use types::{ClusterId, Remedy, StandbyFault};
 
 use super::watches::give_up;
 use super::{Kind, NAMED, Problem, time};
@@ -9,74 +9,127 @@ use crate::collection::Standby;
 use crate::poll::Poll;
 use crate::watches::HoldRow;
 
-/// A failover would lose the writes of so long.
+/// The largest lag that is no problem. A failover loses the writes of the lag.
 const MAX_LAG_SECONDS: u64 = 60;
-/// A replicator reports each second.
+/// A replicator or a switchover reports each second. After this time without a report, none is at work.
 const SILENT_SECONDS: u64 = 10;
 
 pub(super) fn find(poll: &Poll) -> Vec<Problem> {
-    sentences(poll).filter_map(Result::err).map(|problem| *problem).collect()
+    let has_full_disk = poll.probes.answers.values().any(|answer| answer.disk_full);
+    match poll.standby {
+        Some(standby) => unfit(standby).into_iter().chain(behind(standby, has_full_disk)).collect(),
+        None => standbys(poll).flat_map(|(id, hold)| [unfit_at(id, hold), behind_at(id, hold)]).flatten().collect(),
+    }
 }
 
 pub(super) fn notices(poll: &Poll) -> Vec<String> {
-    sentences(poll).filter_map(Result::ok).collect()
-}
-
-/// An error is a problem.
-fn sentences(poll: &Poll) -> impl Iterator<Item = Result<String, Box<Problem>>> {
-    let of_standbys = poll.holds.iter().filter(|_| poll.standby.is_none()).filter_map(of_hold);
-    let has_full_disk = poll.probes.answers.values().any(|answer| answer.disk_full);
-    poll.standby.map(|standby| of_standby(standby, has_full_disk)).into_iter().chain(of_standbys.take(NAMED))
-}
-
-fn of_standby(standby: Standby, has_full_disk: bool) -> Result<String, Box<Problem>> {
-    let Standby { lag_seconds, silent_seconds, is_consistent } = standby;
-    let state = match lag_seconds {
-        None if is_consistent => {
-            let text = "This cluster is a standby without a primary, and takes no writes. If a switchover has stopped, \
-                repeat it at the other cluster. `raftyard ctl standby create ADDRESS --replace` gives it a primary.";
-            let failover = Remedy::run_irreversible("standby failover", Condition::PrimaryLost);
-            return Err(behind(text.to_owned(), [failover, Remedy::inspect(Kind::StandbyBehind.page())]));
-        }
-        None => "This cluster is a standby whose full sync has not ended, so it cannot take over yet.".to_owned(),
-        Some(lag) if !is_consistent => {
-            format!("This cluster is a standby, and is not consistent: a failover would go back by {}.", time(lag))
-        }
-        Some(lag) if lag > MAX_LAG_SECONDS => format!("This cluster is a standby, and is {} behind.", time(lag)),
-        Some(lag) => return Ok(format!("This cluster is a standby, and takes no writes. It is {} behind.", time(lag))),
+    let Some(standby) = poll.standby else {
+        let following = standbys(poll).filter(|(_, hold)| is_near(hold));
+        return following
+            .map(|(id, hold)| format!("The standby, cluster {id}, is {} behind.", time(hold.age_seconds)))
+            .collect();
     };
-    let text = if silent_seconds > SILENT_SECONDS {
-        let silence = time(silent_seconds);
-        format!(
-            "{state} No replicator has worked for {silence}: start `raftyard ctl standby replicate`, or read its log."
-        )
+    let lag = standby.lag_seconds.filter(|_| lag_of(standby).is_none());
+    Vec::from_iter(
+        lag.map(|lag| format!("This cluster is a standby, and takes no writes. It is {} behind.", time(lag))),
+    )
+}
+
+/// Returns the standbys of a primary, each by its id and with its hold.
+fn standbys(poll: &Poll) -> impl Iterator<Item = (&str, &HoldRow)> {
+    poll.holds.iter().filter_map(|hold| Some((hold.standby()?, hold))).take(NAMED)
+}
+
+fn is_silent(standby: Standby) -> bool {
+    standby.silent_seconds > SILENT_SECONDS
+}
+
+/// Returns the fault of this standby. A switchover that still reports is none.
+fn fault_of(standby: Standby) -> Option<StandbyFault> {
+    standby.fault.filter(|fault| *fault != StandbyFault::Switching || is_silent(standby))
+}
+
+fn unfit(standby: Standby) -> Option<Problem> {
+    let fault = fault_of(standby)?;
+    let fence =
+        fault.remedy_at_primary().map_or("", |_| " To keep it, first run `raftyard ctl standby fence` at the primary.");
+    let text = format!("This cluster is a standby, and is not fit to take over: {fault}.{fence}");
+    Some(Problem::new(Kind::StandbyUnfit, text, fault.remedies()))
+}
+
+/// Returns a sentence about the lag of a standby that follows a primary, or `None` if its checkpoint is recent.
+fn lag_of(Standby { lag_seconds, is_consistent, .. }: Standby) -> Option<String> {
+    let Some(lag) = lag_seconds else {
+        return Some("This cluster is a standby whose full sync has not ended, so it cannot take over yet.".to_owned());
+    };
+    if !is_consistent {
+        return Some(format!(
+            "This cluster is a standby, and is not consistent: a failover would go back by {}.",
+            time(lag)
+        ));
+    }
+    (lag > MAX_LAG_SECONDS).then(|| format!("This cluster is a standby, and is {} behind.", time(lag)))
+}
+
+fn behind(standby: Standby, has_full_disk: bool) -> Option<Problem> {
+    let fault = fault_of(standby);
+    // The lag is then a result of the fault, and a replicator that was started would only end again.
+    if fault.is_some_and(|fault| !fault.lets_keys_pass()) {
+        return None;
+    }
+    // A failover is refused without a checkpoint, and while it would open all keys.
+    let is_without_primary = standby.lag_seconds.is_none() && standby.is_consistent;
+    let may_fail_over = is_without_primary || standby.lag_seconds.is_some() && fault != Some(StandbyFault::RightsOff);
+    // A command may be at work until the standby is silent, and a switchover is about to make another primary.
+    let failover = (may_fail_over && is_silent(standby))
+        .then(|| Remedy::run_irreversible("standby failover", Condition::PrimaryLost));
+    let page = Remedy::inspect(Kind::StandbyBehind.page());
+    if is_without_primary {
+        let text = "This cluster is a standby without a primary, and takes no writes. If a switchover has stopped, \
+            repeat it at the other cluster. `raftyard ctl standby create ADDRESS --replace` gives it a primary.";
+        return Some(Problem::new(Kind::StandbyBehind, text.to_owned(), failover.into_iter().chain([page])));
+    }
+    let state = lag_of(standby)?;
+    let (cause, steps) = if is_silent(standby) {
+        let steps = [Remedy::StartReplicator, Remedy::RepairSiteLink].into_iter().chain(failover);
+        (format!("No replicator has worked for {}.", time(standby.silent_seconds)), steps.collect())
     } else if has_full_disk {
-        format!("{state} Its disks are full: make space here, or delete the newest keys at the primary.")
+        ("Its disks are full: make space here, or delete the newest keys at the primary.".to_owned(), Vec::new())
     } else {
-        format!("{state} If the replicator runs, wait for it, or check its log and the link to the primary.")
+        ("If the replicator runs, wait for it, or check its log and the link to the primary.".to_owned(), Vec::new())
     };
-    Err(behind(text, []))
+    Some(Problem::new(Kind::StandbyBehind, format!("{state} {cause}"), steps))
 }
 
-fn behind(text: String, steps: impl IntoIterator<Item = Remedy>) -> Box<Problem> {
-    Box::new(Problem::new(Kind::StandbyBehind, text, steps))
+/// Returns a primary's problem about the fault of its standby `id`.
+fn unfit_at(id: &str, hold: &HoldRow) -> Option<Problem> {
+    let fault = hold.standby_fault?;
+    let cluster = ClusterId(id.parse().ok()?);
+    // This cluster is a primary, and answers. So no step is listed that assumes its loss.
+    let at_standby =
+        fault.remedies().into_iter().filter(|step| step.condition().is_none_or(|it| it == Condition::NotWanted));
+    let steps = fault.remedy_at_primary().into_iter().chain(at_standby.map(|step| step.at(cluster)));
+    Some(Problem::new(
+        Kind::StandbyUnfit,
+        format!("The standby, cluster {id}, is not fit to take over: {fault}."),
+        steps,
+    ))
 }
 
-fn of_hold(hold: &HoldRow) -> Option<Result<String, Box<Problem>>> {
-    let (cluster, lag, name) = (hold.standby()?, time(hold.age_seconds), &hold.name);
-    let state = format!("The standby, cluster {cluster}, is {lag} behind.");
+fn is_near(hold: &HoldRow) -> bool {
+    hold.left_seconds > 0 && hold.age_seconds <= MAX_LAG_SECONDS
+}
+
+/// Returns a primary's problem about the lag of its standby `id`.
+fn behind_at(id: &str, hold: &HoldRow) -> Option<Problem> {
+    if is_near(hold) {
+        return None;
+    }
     let (next, only_if) = match hold.left_seconds {
-        0 => {
-            let next = "Its hold has ended, so it may need a new full sync: start its replicator, and read its log.";
-            (next.to_owned(), Condition::LostForGood)
-        }
-        left if hold.age_seconds > MAX_LAG_SECONDS => {
-            let left = time(left);
-            let next =
-                format!("Old versions fill the disks here for up to {left}. Run `raftyard ctl health` at the standby.");
-            (next, Condition::NotWanted)
-        }
-        _ => return Some(Ok(state)),
+        0 => ("Its hold has ended, so it may need a new full sync.".to_owned(), Condition::LostForGood),
+        left => (format!("Old versions fill the disks here for up to {}.", time(left)), Condition::NotWanted),
     };
-    Some(Err(behind(format!("{state} {next}"), give_up(Kind::StandbyBehind, name, only_if))))
+    let lag = time(hold.age_seconds);
+    let text = format!("The standby, cluster {id}, is {lag} behind. {next} Run `raftyard ctl health` at the standby.");
+    Some(Problem::new(Kind::StandbyBehind, text, give_up(Kind::StandbyBehind, &hold.name, only_if)))
 }

@@ -755,7 +755,12 @@ fn a_safe_point_that_stands_still_names_the_cause() {
         now.age_seconds = Some(3600);
         now.last_error = (store == 2).then(|| "no answer".to_owned());
     });
-    let barrier = |name: &str, safe_point, expired_at| Barrier { name: name.to_owned(), safe_point, expired_at };
+    let barrier = |name: &str, safe_point, expired_at| Barrier {
+        name: name.to_owned(),
+        safe_point,
+        expired_at,
+        standby_fault: None,
+    };
     let harmless = vec![barrier("later", 52, i64::MAX), barrier("expired", 50, 1)];
     let said = text(&Poll { barriers: harmless, ..still.clone() });
     assert!(said.contains("of the last 60 minutes are kept. Store 2 says: no answer. See"), "{said}");
@@ -774,7 +779,8 @@ fn a_safe_point_that_stands_still_names_the_cause() {
 
 #[test]
 fn a_hold_or_a_backup_within_its_time_is_no_problem() {
-    let barrier = |name: &str| Barrier { name: name.to_owned(), safe_point: 51, expired_at: i64::MAX };
+    let barrier =
+        |name: &str| Barrier { name: name.to_owned(), safe_point: 51, expired_at: i64::MAX, standby_fault: None };
     let is_stuck = |seconds, is_held_back, names: &[&str]| {
         let old = collecting(|_, now| {
             (now.age_seconds, now.serving_seconds, now.is_held_back) = (Some(seconds), seconds, is_held_back);
@@ -1078,7 +1084,8 @@ fn a_hold_is_a_problem_when_its_owner_should_have_moved_it() {
     const NOW_S: u64 = 1_000_000;
     let with_hold = |name: &str, age: u64, left: i64| {
         let safe_point = Timestamp::from_parts((NOW_S - age) * 1000, 0).get();
-        let barrier = Barrier { name: name.to_owned(), safe_point, expired_at: NOW_S as i64 + left };
+        let barrier =
+            Barrier { name: name.to_owned(), safe_point, expired_at: NOW_S as i64 + left, standby_fault: None };
         let state = GcState { entries: Some(vec![barrier]), ..GcState::default() };
         Poll { holds: HoldRow::all(&state, NOW_S * 1000), ..collecting(|_, _| {}) }
     };
@@ -1121,11 +1128,17 @@ fn both_clusters_tell_the_lag_of_a_standby() {
         (found.problems.len(), found.problems.iter().map(|it| &it.text).chain(&found.notices).cloned().collect())
     };
     let at_standby = |lag_seconds, silent_seconds, is_consistent| {
-        let standby = Some(crate::collection::Standby { lag_seconds, silent_seconds, is_consistent });
+        let standby = Some(crate::collection::Standby { lag_seconds, silent_seconds, is_consistent, fault: None });
         told(Poll { standby, ..collecting(|_, _| {}) })
     };
     let at_primary = |age_seconds, left_seconds| {
-        let holds = vec![HoldRow { name: "standby/7".to_owned(), timestamp: 1, age_seconds, left_seconds }];
+        let holds = vec![HoldRow {
+            name: "standby/7".to_owned(),
+            timestamp: 1,
+            age_seconds,
+            left_seconds,
+            standby_fault: None,
+        }];
         told(Poll { holds, ..collecting(|_, _| {}) })
     };
     let cases: [((usize, String), usize, &str); 9] = [
@@ -1146,7 +1159,8 @@ fn both_clusters_tell_the_lag_of_a_standby() {
 
 #[test]
 fn a_standby_that_is_behind_names_its_full_disks() {
-    let standby = Some(crate::collection::Standby { lag_seconds: Some(61), silent_seconds: 1, is_consistent: true });
+    let standby =
+        Some(crate::collection::Standby { lag_seconds: Some(61), silent_seconds: 1, is_consistent: true, fault: None });
     let mut poll = Poll { standby, ..collecting(|_, _| {}) };
     poll.probes.answers.values_mut().for_each(|answer| answer.disk_full = true);
     let found = lasting(&poll);
@@ -1160,6 +1174,7 @@ fn a_log_backup_stays_a_problem_after_the_end_of_its_hold() {
         name: "raftyard-hold-backup/7f".to_owned(),
         safe_point: Timestamp::from_parts(1000, 0).get(),
         expired_at: 0,
+        standby_fault: None,
     };
     let state = GcState { stopped_log_backups: vec![hold], ..GcState::default() };
     let found = lasting(&Poll { holds: HoldRow::all(&state, 2000), ..collecting(|_, _| {}) });

@@ -56,6 +56,7 @@ fn gc_state(view: View<'_>) -> GcState {
         name: String::from_utf8_lossy(name).into_owned(),
         safe_point: barrier.at.get(),
         expired_at: barrier.expires_unix_ms.div_ceil(1000).cast_signed(),
+        standby_fault: barrier.fault,
     };
     GcState {
         kind: view.kind().name().to_owned(),

@@ -21,6 +21,7 @@
 //! | `/operators/{region}` | GET, DELETE | a region's operator: its status, its end |
 //! | `/config`, `/config/replicate`, `/config/schedule` | GET, POST | how regions are placed |
 //! | `/gc/safepoint`, `/gc/safepoint/{name}` | GET; DELETE | the safe points and the barriers; removes a barrier |
+//! | `/standbys/{id}` | POST | a replicator's report of why its standby is not fit to take over |
 //! | `/min-resolved-ts`, `/min-resolved-ts/{id}` | GET | a timestamp for stale reads; with `?scope=` also for each store |
 //! | `/balance` | GET | what the schedulers do, the stores' scores, and the rules |
 //! | `/balance/pauses/{scheduler}`, `/balance/evictions/{store}` | POST, DELETE | begins or ends a pause, or an eviction |
@@ -117,6 +118,7 @@ fn router(bridge: Bridge, metrics: Option<Arc<dyn StatusSource>>, guard: Guard) 
         .route("/config/schedule", get(config::schedule).post(config::set_schedule))
         .route("/gc/safepoint", get(safe_points::show))
         .route("/gc/safepoint/{name}", delete(safe_points::delete))
+        .route("/standbys/{id}", post(safe_points::note_standby_fault))
         .route("/min-resolved-ts", get(min_resolved_ts::show))
         .route("/min-resolved-ts/{id}", get(min_resolved_ts::of_store))
         .route("/heat", get(heat::show).layer(Extension(heat::Last::default())))

@@ -1,16 +1,19 @@
 //! Safe points and barriers over HTTP.
 
 use axum::Json;
-use axum::extract::rejection::PathRejection;
+use axum::extract::rejection::{JsonRejection, PathRejection};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use bytes::Bytes;
 use metadata::{Barrier, Change, View};
-use overview::collection::{self, GcState};
+use overview::collection::{self, GcState, HOLD_BARRIER};
+use rights::Policy;
+use serde::Deserialize;
 use serde_json::json;
 use services::pd::bridge::Bridge;
 use services::pd::safe_points::barriers;
 use slog::info;
+use types::{ClusterRole, StandbyFault};
 
 use super::{Answer, refuse};
 
@@ -22,7 +25,9 @@ pub(super) async fn show(State(bridge): State<Bridge>) -> Answer {
             Vec::from_iter(expired.map(|(name, hold)| (name.clone(), *hold)))
         };
         let stopped = [expired(&mut view.log_backups()), expired(&mut view.standbys())];
-        Ok((view.kind(), view.present(), view.safe_points(), barriers(&view), stopped))
+        let mut points = view.safe_points();
+        points.role.fault = points.role.fault.filter(|fault| !is_cured(*fault, &view));
+        Ok((view.kind(), view.present(), points, barriers(&view), stopped))
     };
     let (kind, present, points, mut barriers, [log_backups, standbys]) = bridge.query(query).await?;
     barriers.sort_by_key(|(_, barrier)| barrier.at);
@@ -35,6 +40,7 @@ pub(super) async fn show(State(bridge): State<Bridge>) -> Answer {
             name: String::from_utf8_lossy(name).into_owned(),
             safe_point: barrier.at.get(),
             expired_at,
+            standby_fault: barrier.fault,
         }
     };
     Ok(Json(json!(GcState {
@@ -49,6 +55,35 @@ pub(super) async fn show(State(bridge): State<Bridge>) -> Answer {
         stopped_standbys: standbys.iter().map(shown).collect(),
         standby: collection::Standby::of(points.role, present),
     })))
+}
+
+/// Returns whether a person has turned this standby's rights on or off since the replicator has found the fault. No
+/// replicator takes the fault back when the primary is lost, and that is when a failover needs the cure.
+fn is_cured(fault: StandbyFault, view: &View<'_>) -> bool {
+    let has_rights = || Policy::decode(&view.policy().bytes).is_ok_and(|policy| policy.enabled);
+    match fault {
+        StandbyFault::RightsOff => has_rights(),
+        StandbyFault::RightsOn => !has_rights(),
+        _ => false,
+    }
+}
+
+/// The body of a replicator's report.
+#[derive(Deserialize)]
+pub(super) struct Report {
+    fault: Option<StandbyFault>,
+}
+
+/// Stores why a standby of this cluster is not fit to take over, so that health shows it here too (M20).
+pub(super) async fn note_standby_fault(
+    State(bridge): State<Bridge>,
+    id: Result<Path<u64>, PathRejection>,
+    report: Result<Json<Report>, JsonRejection>,
+) -> Answer {
+    let name = format!("{HOLD_BARRIER}{}{}", ClusterRole::STANDBY_HOLD, id?.0).into();
+    let Report { fault } = report?.0;
+    let is_stored = bridge.ask(|reply| Change::NoteStandbyFault { name, fault, reply }).await?;
+    Ok(Json(json!({ "stored": is_stored })))
 }
 
 pub(super) async fn delete(State(bridge): State<Bridge>, name: Result<Path<String>, PathRejection>) -> Answer {

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use types::StandbyFault;
 use types::remedy::{Advice, Condition, GENERAL_PAGE};
 
 use super::*;
+use crate::collection::Standby;
 
 /// The JSON of the remedies of the first problem of a kind.
 #[track_caller]
@@ -368,7 +370,13 @@ fn a_wait_is_not_offered_where_nothing_advances() {
 #[test]
 fn the_name_of_a_hold_stays_one_argument() {
     let text = |name: &str| {
-        let holds = vec![HoldRow { name: name.to_owned(), timestamp: 1, age_seconds: 9000, left_seconds: 100 }];
+        let holds = vec![HoldRow {
+            name: name.to_owned(),
+            timestamp: 1,
+            age_seconds: 9000,
+            left_seconds: 100,
+            standby_fault: None,
+        }];
         text(&Poll { holds, ..collecting(|_, _| {}) }, Kind::HoldForgotten)
     };
     assert!(text("it's; $(true)").contains(r"`raftyard ctl hold remove 'it'\''s; $(true)'`"));
@@ -383,6 +391,7 @@ fn a_full_disk_names_the_holds_that_keep_garbage_before_the_deletes() {
         timestamp: 1,
         age_seconds,
         left_seconds,
+        standby_fault: None,
     };
     let holds = vec![hold("expired", 9000, 0), hold("standby/7", 700, 100), hold("young", 500, 100)];
     let mut poll = Poll { holds, ..collecting(|_, _| {}) };
@@ -392,4 +401,60 @@ fn a_full_disk_names_the_holds_that_keep_garbage_before_the_deletes() {
     let removals = Vec::from_iter(remedies.as_array().unwrap().iter().filter(|remedy| remedy["do"] == "run"));
     let args = ["hold", "remove", "standby/7"];
     assert_eq!(removals, [&json!({ "do": "run", "args": args, "if": "not-wanted", "irreversible": true })]);
+}
+
+fn standby_with(fault: Option<StandbyFault>, silent_seconds: u64) -> Poll {
+    let standby = Standby { lag_seconds: Some(100), silent_seconds, is_consistent: true, fault };
+    Poll { standby: Some(standby), ..collecting(|_, _| {}) }
+}
+
+#[test]
+fn a_failover_is_listed_only_where_it_is_accepted_and_makes_no_second_primary() {
+    let failover = json!({ "do": "run", "args": ["standby", "failover"], "if": "primary-lost", "irreversible": true });
+    let silent = json!([{ "do": "start-replicator" }, { "do": "repair-site-link" }, failover]);
+    assert_eq!(remedies(&standby_with(None, 60), Kind::StandbyBehind), silent);
+    assert_eq!(acts(&standby_with(None, 1), Kind::StandbyBehind), "inspect", "the replicator hears the primary");
+
+    let open = standby_with(Some(StandbyFault::RightsOff), 60);
+    assert_eq!(remedies(&open, Kind::StandbyUnfit), json!([{ "do": "run", "args": ["auth", "enable"] }]));
+    assert_eq!(acts(&open, Kind::StandbyBehind), "start-replicator repair-site-link");
+
+    assert_eq!(kinds(&standby_with(Some(StandbyFault::NeedsFullSync), 60)), [Kind::StandbyUnfit]);
+    assert_eq!(kinds(&standby_with(Some(StandbyFault::Switching), 1)), [Kind::StandbyBehind]);
+    let stopped = remedies(&standby_with(Some(StandbyFault::Switching), 60), Kind::StandbyUnfit);
+    assert_eq!(stopped[0], json!({ "do": "run", "args": ["standby", "switchover"] }));
+
+    let fenced = |silent_seconds| {
+        let standby = Standby { lag_seconds: None, silent_seconds, is_consistent: true, fault: None };
+        acts(&Poll { standby: Some(standby), ..collecting(|_, _| {}) }, Kind::StandbyBehind)
+    };
+    assert_eq!(
+        [fenced(1), fenced(60)],
+        ["inspect", "run inspect"],
+        "a switchover may be about to promote the other one"
+    );
+}
+
+#[test]
+fn a_primary_names_the_steps_at_its_unfit_standby() {
+    let at_primary = |fault| {
+        let standby_fault = Some(fault);
+        let hold =
+            HoldRow { name: "standby/7".to_owned(), timestamp: 1, age_seconds: 1, left_seconds: 9, standby_fault };
+        remedies(&Poll { holds: vec![hold], ..collecting(|_, _| {}) }, Kind::StandbyUnfit)
+    };
+    assert_eq!(
+        at_primary(StandbyFault::RightsOff),
+        json!([{ "do": "run-at", "cluster": 7, "args": ["auth", "enable"] }])
+    );
+    let recovered = at_primary(StandbyFault::PrimaryChanged);
+    assert_eq!(recovered[0], json!({ "do": "run", "args": ["standby", "fence"], "if": "not-wanted" }));
+    assert_eq!(recovered[1]["args"], json!(["standby", "create", "--replace"]));
+    for fault in StandbyFault::ALL {
+        let listed = at_primary(fault);
+        assert!(!listed.to_string().contains("failover"), "{fault:?}: {listed}");
+        let read: Vec<types::Remedy> = serde_json::from_value(listed.clone()).unwrap();
+        assert_eq!(json!(read), listed);
+    }
+    assert_eq!(Kind::StandbyUnfit.page(), StandbyFault::PAGE);
 }
