@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::commands::{Failure, cert, coordinator, explain, manual, process_args, server};
+use crate::commands::{cert, coordinator, explain, manual, process_args, server};
 use crate::{bench, ctl, hints, playground};
 
 /// A distributed key-value store with transactions, for Rust programs and for the clients of etcd and TiKV.
@@ -76,10 +76,7 @@ pub fn run() -> ExitCode {
             let source = matches.subcommand_matches("ctl").and_then(|ctl| ctl.value_source("timeout"));
             let has_timeout = source == Some(ValueSource::CommandLine);
             let args = ctl::CtlArgs { has_timeout, ..args };
-            ctl::run(&args).map_err(|error| {
-                let remedies = if args.json { error.remedies(&args.command) } else { Vec::new() };
-                Failure::from(error).with_remedies(remedies)
-            })
+            ctl::run(&args).map_err(|error| error.into_failure(&args))
         }
         Command::Bench(args) => bench::run(&args),
         Command::Cert(args) => cert::run(&args),

@@ -8,11 +8,12 @@ pub use client::admin::Whom;
 use client::feed::FeedError;
 use client::{ClientError, PdError};
 use coordinator::recovery::RecoverError;
+use net::SecurityError;
 use overview::problem::Kind;
 use types::limits::MAX_VALUE_BYTES;
-use types::{ClusterKind, ErrorCode, Remedy, RequestError, StoreId};
+use types::{ClusterKind, ErrorCode, Remedy, RequestError, StandbyFault, StoreId};
 
-use super::args::CtlCommand;
+use super::args::{CtlArgs, CtlCommand};
 use super::keys::KeyError;
 use super::rule_file::RuleFileError;
 use crate::commands::failure::{Failure, STATUS_FAILED, STATUS_USAGE};
@@ -64,6 +65,9 @@ pub enum CtlError {
     /// The arguments do not fit together.
     #[error("{0}")]
     Usage(String),
+    /// A file for TLS is missing, or cannot be used.
+    #[error(transparent)]
+    Certificate(#[from] SecurityError),
     /// The coordinator or a store gave no answer that can be used.
     #[error(transparent)]
     Ask(#[from] AskError),
@@ -174,10 +178,10 @@ pub enum CtlError {
     #[error("the snapshot is not restored: {0}")]
     NotRestored(String),
     /// A command of `standby` is refused, or has stopped.
-    #[error("{0}{advice}", advice = if matches!(.0, standby::Error::Failed(_)) { "; repeat the command" } else { "" })]
+    #[error("{0}{advice}", advice = if .0.may_pass() { "; repeat the command" } else { "" })]
     Standby(#[from] standby::Error),
     /// A standby is no copy of its primary.
-    #[error("the standby differs from its primary: copy anew by `raftyard ctl standby create ADDRESS --replace`")]
+    #[error("the standby differs from its primary: copy anew by `raftyard ctl standby create --replace`")]
     StandbyDiffers,
     /// Something is wrong with the cluster.
     #[error("the cluster has problems: see above")]
@@ -201,7 +205,7 @@ impl CtlError {
             Self::TooLong => "RY-DATA-002",
             Self::Unexpected(_) => "RY-DATA-003",
             Self::Key(_) => "RY-CTL-001",
-            Self::Usage(_) => "RY-CTL-002",
+            Self::Usage(_) | Self::Certificate(_) => "RY-CTL-002",
             Self::Io(_) => "RY-CTL-013",
             Self::Problems => "RY-CTL-015",
             Self::Declined => "RY-CTL-017",
@@ -223,22 +227,25 @@ impl CtlError {
             Self::Unchanged(_) => "RY-CTL-081",
             Self::Snapshot { .. } => "RY-CTL-090",
             Self::NotRestored(_) => "RY-CTL-091",
-            Self::Standby(standby::Error::Refused(_) | standby::Error::Broken(_) | standby::Error::Full(_)) => {
-                "RY-CTL-100"
-            }
-            Self::Standby(standby::Error::Failed(_)) => "RY-CTL-101",
+            Self::Standby(standby::Error::Failed(_) | standby::Error::Unreachable(_)) => "RY-CTL-101",
+            Self::Standby(_) => "RY-CTL-100",
             Self::StandbyDiffers => "RY-CTL-102",
         })
     }
 
     /// The steps against this error of a command. Most errors have none: they are the caller's own, or `ctl health` has
     /// the steps.
-    pub fn remedies(&self, command: &CtlCommand) -> Vec<Remedy> {
+    fn remedies(&self, command: &CtlCommand) -> Vec<Remedy> {
         match self {
             Self::Recover(RecoverError::NotAccepted(plan)) => match (command, plan.loss()) {
                 (CtlCommand::Recover(args), Some(loss)) => vec![args.accepting(loss)],
                 _ => Vec::new(),
             },
+            Self::Certificate(SecurityError::File { path, .. }) => {
+                vec![Remedy::RestoreFiles { path: path.display().to_string() }]
+            }
+            Self::Standby(standby::Error::Unfit { remedies, .. }) => remedies.clone(),
+            Self::StandbyDiffers => StandbyFault::NeedsFullSync.remedies(),
             // This refusal names its stores only in words.
             Self::Client(ClientError::DiskFull { .. }) => {
                 vec![Remedy::delete_any_keys(), Remedy::inspect(Kind::DiskFull.page())]
@@ -249,6 +256,16 @@ impl CtlError {
             }
             _ => Vec::new(),
         }
+    }
+
+    /// Returns the end of the program after this error of the command in `args`.
+    pub fn into_failure(self, args: &CtlArgs) -> Failure {
+        let is_service = args.command.is_service();
+        let remedies = if args.json || is_service { self.remedies(&args.command) } else { Vec::new() };
+        // At a boot, the certificate may come after the service has started. systemd never restarts a service after the
+        // status for wrong arguments.
+        let status = if is_service && matches!(self, Self::Certificate(_)) { STATUS_FAILED } else { self.status() };
+        Failure::with_status(&self, self.code(), status).with_remedies(remedies)
     }
 
     /// Whether the cluster is down or starts, so that a later try may succeed.
@@ -263,7 +280,12 @@ impl CtlError {
     /// The status that the program ends with.
     fn status(&self) -> u8 {
         match self {
-            Self::Key(_) | Self::Usage(_) | Self::RuleFile(_) | Self::TooLong | Self::Snapshot { .. } => STATUS_USAGE,
+            Self::Key(_)
+            | Self::Usage(_)
+            | Self::Certificate(_)
+            | Self::RuleFile(_)
+            | Self::TooLong
+            | Self::Snapshot { .. } => STATUS_USAGE,
             Self::NotReady { .. } | Self::Unfinished(_) | Self::Outage { .. } | Self::LateStores(_) => {
                 STATUS_UNREACHABLE
             }
@@ -282,10 +304,8 @@ impl CtlError {
             | Self::EvictionEnded(_) => STATUS_REFUSED,
             Self::Missing(_) => STATUS_MISSING,
             Self::Problems | Self::StandbyDiffers => STATUS_PROBLEMS,
-            Self::Standby(standby::Error::Refused(_) | standby::Error::Broken(_) | standby::Error::Full(_)) => {
-                STATUS_REFUSED
-            }
-            Self::Standby(standby::Error::Failed(_)) => STATUS_UNREACHABLE,
+            Self::Standby(error) if error.may_pass() => STATUS_UNREACHABLE,
+            Self::Standby(_) => STATUS_REFUSED,
             Self::Io(_) => STATUS_FAILED,
             Self::Client(error) => match error {
                 ClientError::Pd(PdError::NoEndpoints | PdError::BadEndpoint(_) | PdError::Mixed(_)) => STATUS_USAGE,

@@ -12,7 +12,7 @@ use super::stores::StoreArgs;
 use crate::commands::api::Api;
 use crate::ctl::activity::Grouping;
 use crate::ctl::auth::RightsCommand;
-use crate::ctl::backup::BulkCommand;
+use crate::ctl::backup::{BackupCommand, BulkCommand};
 use crate::ctl::data::{EscapedCommand, KV_NOTES, KvCommand};
 use crate::ctl::range::RangeArgs;
 use crate::ctl::recover::RecoverArgs;
@@ -175,6 +175,15 @@ pub enum CtlCommand {
 }
 
 impl CtlCommand {
+    /// Whether the command runs for ever, so that a supervisor such as systemd starts it.
+    pub fn is_service(&self) -> bool {
+        match self {
+            Self::Standby(wanted) => wanted.is_replicator(),
+            Self::Bulk(BulkCommand::Backup(BackupCommand::Follow(follow))) => !follow.once,
+            _ => false,
+        }
+    }
+
     /// Whether the command is a watch, in either form.
     pub fn is_watch(&self) -> bool {
         matches!(self, Self::Watch(_) | Self::Kv(KvCommand::Watch(_)))

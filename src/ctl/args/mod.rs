@@ -123,7 +123,7 @@ impl SecurityArgs {
             [None, None, None] => Ok(Security::plain()),
             [Some(ca), Some(cert), Some(key)] => {
                 let files = CertificateFiles { ca, cert, key, allowed_names: Vec::new() };
-                Security::open(files, observe::discard_logger()).map_err(|error| CtlError::Usage(error.to_string()))
+                Ok(Security::open(files, observe::discard_logger())?)
             }
             _ => Err(CtlError::Usage("give --ca-path, --cert-path and --key-path, or none of them".to_owned())),
         }

@@ -8,6 +8,7 @@ mod prefix;
 mod scope;
 mod show;
 
+use overview::watches::HoldRow;
 use rights::{Change, ChangeError, Key, Right};
 use serde_json::json;
 
@@ -99,8 +100,12 @@ async fn apply(args: &CtlArgs, cluster: &AdminClient, output: Output, changes: &
         return Err(CtlError::LateStores(list(state.late_stores.iter().map(u64::to_string))));
     }
     let is_copied = !matches!(first, Change::Enable { .. } | Change::Disable);
-    if is_copied && cluster.gc_state().await.is_ok_and(|state| state.standby.is_some()) {
+    let gc = cluster.gc_state().await.unwrap_or_default();
+    let has_standby = || HoldRow::all(&gc, 0).iter().any(|hold| hold.standby().is_some());
+    if is_copied && gc.standby.is_some() {
         tell("this cluster is a standby, and gets the users and quotas of its primary: make the change there");
+    } else if !is_copied && gc.standby.is_none() && has_standby() {
+        tell("this cluster has a standby, which does not copy this switch: run the same command there");
     }
     if let Change::SetQuota { prefix, .. } = first {
         prefix::tell_of_slip(args, cluster, &prefix.0).await;

@@ -40,9 +40,9 @@ pub struct StandbyArgs {
 pub enum StandbyCommand {
     /// Make this cluster a standby, or give it a new address of its primary. `replicate` then copies the keys.
     Create {
-        /// Servers of the primary, with commas between them.
+        /// Servers of the primary, with commas between them. By default, the primary that this standby follows.
         #[arg(value_name = "HOST:PORT,…", value_parser = clap::builder::NonEmptyStringValueParser::new())]
-        primary: String,
+        primary: Option<String>,
         /// Lose the keys of this cluster that differ from the primary's.
         #[arg(long)]
         replace: bool,
@@ -65,6 +65,9 @@ pub enum StandbyCommand {
         /// Go on although this standby may have parts of transactions.
         #[arg(long)]
         partial: bool,
+        /// Go on although rights are on at the primary, and off here.
+        #[arg(long)]
+        without_rights: bool,
     },
     /// Stop the writes of this cluster: it becomes a standby without a primary. `failover` undoes that.
     Fence,
@@ -73,6 +76,22 @@ pub enum StandbyCommand {
 impl StandbyArgs {
     pub fn is_change(&self) -> bool {
         !matches!(self.command, None | Some(StandbyCommand::Verify | StandbyCommand::Replicate))
+    }
+
+    pub(super) fn is_without_rights(&self) -> bool {
+        use StandbyCommand::{Create, Failover, Switchover};
+        matches!(
+            self.command,
+            Some(
+                Create { without_rights: true, .. }
+                    | Switchover { without_rights: true }
+                    | Failover { without_rights: true, .. }
+            )
+        )
+    }
+
+    pub fn is_replicator(&self) -> bool {
+        matches!(self.command, Some(StandbyCommand::Replicate))
     }
 
     /// `None` without any of those flags.

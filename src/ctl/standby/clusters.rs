@@ -1,17 +1,20 @@
-//! The connections of `ctl standby` to both clusters, and the copy of the policy (M12, M14).
+//! The connections of `ctl standby` to both clusters, and the copy of the policy (M12, M14, M20).
 
 use std::collections::BTreeMap;
 
 use client::admin::{AdminClient, AskError};
-use client::{PdClient, database};
-use futures::future::{BoxFuture, try_join};
+use client::http::Method;
+use client::{PdClient, PdError, database};
+use futures::future::{BoxFuture, try_join, try_join3};
+use futures::lock::Mutex as AsyncMutex;
 use parking_lot::Mutex;
 use rights::{Change, Policy, ROOT};
 use runtime::clock::{SystemWallClock, WallClock};
-use standby::{Error, Outside, Site};
-use types::{ClusterKind, Timestamp, level};
+use serde_json::json;
+use standby::{Error, Outside, Site, Survey};
+use types::{ClusterId, ClusterKind, StandbyFault, Timestamp, level};
 
-use super::args::{StandbyArgs, StandbyCommand};
+use super::args::StandbyArgs;
 use crate::ctl::args::{CtlArgs, SecurityArgs};
 use crate::ctl::backup::time;
 use crate::ctl::error::CtlError;
@@ -19,40 +22,39 @@ use crate::ctl::output::printable;
 use crate::ctl::{check_right, data, upgrade};
 use crate::hints;
 
-/// A record names so many servers of a cluster.
+/// The most servers of a cluster that a record names.
 const MAX_ADDRESSES: usize = 7;
 
 pub(super) struct Clusters<'a> {
     args: &'a CtlArgs,
     wanted: &'a StandbyArgs,
     own: &'a AdminClient,
-    /// The revisions of both policies after the last copy.
-    copied: Mutex<Option<(u64, u64)>>,
+    /// The connection that was made last. All checks of one command, or of one run of the replicator, share it.
+    primary: Mutex<Option<Primary>>,
+    /// The revisions of both policies after the last copy. The lock is held during a copy, because the later of two
+    /// copies at a time would be refused.
+    copied: AsyncMutex<Option<(u64, u64)>>,
 }
 
-/// Only a person can mend what does not fit. All else may pass.
-fn at_primary(address: &str, error: &CtlError) -> Error {
-    let text = format!("the primary at {address}: {error}");
-    match error {
-        // The usual advice has `--pd`, which names the standby here.
-        CtlError::Ask(AskError::Unreachable { source, .. }) => {
-            Error::Failed(format!("the primary at {address} cannot be reached: {source}; start its servers"))
-        }
-        CtlError::Usage(_) | CtlError::NoTransactions(_) | CtlError::Ask(AskError::Refused { status: 403, .. }) => {
-            Error::Refused(text)
-        }
-        _ => Error::Failed(text),
-    }
+/// The clients of the primary.
+#[derive(Clone)]
+struct Primary {
+    /// The arguments with the primary's addresses and certificates.
+    args: CtlArgs,
+    /// The client of the HTTP paths. Its addresses are renewed at each survey.
+    admin: AdminClient,
+    /// The client of the coordinator, which follows the coordinator's members by itself.
+    pd: PdClient,
 }
 
 /// Gives a site without an address.
 async fn open(args: &CtlArgs, admin: &AdminClient) -> Result<(Site, PdClient), CtlError> {
     let pd = data::connect(args, args.timeout()).await?;
-    check_right(args, admin.auth()).await?;
-    let kind = admin.kind().await?;
+    let ((), kind, reached) =
+        try_join3(check_right(args, admin.auth()), async { Ok(admin.kind().await?) }, upgrade::level(admin)).await?;
     if !matches!(kind, ClusterKind::TXN | ClusterKind::Open) {
         return Err(CtlError::NoTransactions(kind));
-    } else if upgrade::level(admin).await? < level::STANDBY {
+    } else if reached < level::STANDBY {
         let advice = "an earlier release would write in a standby: upgrade all servers, and run \
                       `raftyard ctl upgrade finish`; a cluster under pd-server can have no standby";
         return Err(CtlError::Usage(advice.to_owned()));
@@ -60,6 +62,23 @@ async fn open(args: &CtlArgs, admin: &AdminClient) -> Result<(Site, PdClient), C
     let hello = database::check(database::hello_in(&pd, None).await?)?;
     let client = database::of_tool(pd.clone(), Some(&hello), args.timeout()).client()?;
     Ok((Site { client, id: pd.cluster_id(), address: String::new() }, pd))
+}
+
+/// Returns the advertised addresses of a cluster's coordinator, because `--pd` may mean something else at another site.
+async fn servers(pd: &PdClient) -> Result<Vec<String>, CtlError> {
+    let urls = pd.get_members().await?.members.into_iter().flat_map(|member| member.client_urls);
+    let mut hosts = Vec::from_iter(urls.map(|url| url.rsplit("://").next().unwrap_or_default().to_owned()));
+    hosts.truncate(MAX_ADDRESSES);
+    Ok(hosts)
+}
+
+/// Returns a client that asks the servers which answer first, and no server of another cluster. A dead machine at the
+/// head of the addresses would otherwise cost each request its timeout.
+async fn choose_servers(args: &mut CtlArgs) -> Result<AdminClient, CtlError> {
+    let admin = AdminClient::new(args.pd.clone(), args.timeout()).secured(args.security.open()?);
+    let admin = admin.of_seeds().await.map_err(PdError::from)?;
+    args.pd = admin.addresses().to_vec();
+    Ok(admin)
 }
 
 /// A coordinator in a process of its own has no policy.
@@ -78,25 +97,51 @@ fn is_copy(theirs: &Policy, own: &Policy) -> bool {
 
 impl<'a> Clusters<'a> {
     pub(super) fn new(args: &'a CtlArgs, wanted: &'a StandbyArgs, own: &'a AdminClient) -> Self {
-        Self { args, wanted, own, copied: Mutex::default() }
+        Self { args, wanted, own, primary: Mutex::default(), copied: AsyncMutex::default() }
     }
 
-    /// With the advertised addresses, because `--pd` may mean something else at the other site.
     pub(super) async fn own_site(&self) -> Result<Site, CtlError> {
         let (site, pd) = open(self.args, self.own).await?;
-        let urls = pd.get_members().await?.members.into_iter().flat_map(|member| member.client_urls);
-        let hosts = urls.map(|url| url.rsplit("://").next().unwrap_or_default().to_owned());
-        Ok(Site { address: Vec::from_iter(hosts.take(MAX_ADDRESSES)).join(","), ..site })
+        Ok(Site { address: servers(&pd).await?.join(","), ..site })
     }
 
-    fn primary(&self, address: &str) -> Result<(CtlArgs, AdminClient), CtlError> {
+    async fn connect_primary(&self, address: &str) -> Result<Site, CtlError> {
         if !address.split(',').all(|one| one.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok())) {
             return Err(CtlError::Usage("write each address as host:port, with the main port of a server".to_owned()));
         }
-        let security = self.wanted.source().map_or_else(|| self.args.security.clone(), SecurityArgs::of_flags);
-        let args = CtlArgs { pd: address.split(',').map(str::to_owned).collect(), security, ..self.args.clone() };
-        let admin = AdminClient::new(args.pd.clone(), args.timeout()).secured(args.security.open()?);
-        Ok((args, admin))
+        let security = self.source_security();
+        let mut args = CtlArgs { pd: address.split(',').map(str::to_owned).collect(), security, ..self.args.clone() };
+        let admin = choose_servers(&mut args).await?;
+        let ((site, pd), ()) = try_join(open(&args, &admin), self.check_level(&admin)).await?;
+        *self.primary.lock() = Some(Primary { args, admin, pd });
+        Ok(Site { address: address.to_owned(), ..site })
+    }
+
+    fn primary(&self) -> Primary {
+        self.primary.lock().clone().expect("a command connects to the primary before it asks the primary")
+    }
+
+    /// Converts an error of a request to the primary. A refusal needs a person, and all other errors may pass.
+    fn at_primary(&self, address: &str, error: &CtlError) -> Error {
+        let text = format!("the primary at {address}: {error}");
+        match error {
+            // The usual advice has `--pd`, which names the standby here.
+            CtlError::Ask(AskError::Unreachable { source, .. }) => {
+                Error::Unreachable(format!("the primary at {address} cannot be reached: {source}; start its servers"))
+            }
+            // A replicator runs for months, and its certificate may be away for a moment while it is renewed.
+            CtlError::Certificate(_) if self.wanted.is_replicator() => Error::Failed(text),
+            CtlError::Usage(_)
+            | CtlError::Certificate(_)
+            | CtlError::NoTransactions(_)
+            | CtlError::Ask(AskError::Refused { status: 403, .. }) => Error::Refused(text),
+            _ => Error::Failed(text),
+        }
+    }
+
+    /// The certificates for the primary.
+    pub(super) fn source_security(&self) -> SecurityArgs {
+        self.wanted.source().map_or_else(|| self.args.security.clone(), SecurityArgs::of_flags)
     }
 
     async fn check_level(&self, primary: &AdminClient) -> Result<(), CtlError> {
@@ -109,32 +154,37 @@ impl<'a> Clusters<'a> {
         Err(CtlError::Usage(advice.to_owned()))
     }
 
-    /// Refuses a standby at which each client could use all keys (M5).
-    pub(super) async fn check_rights(&self, address: &str) -> Result<(), CtlError> {
-        let theirs = async { policy(self.primary(address)?.1.auth()).await };
-        if theirs.await.map_err(|error| at_primary(address, &error))?.enabled && !policy(self.own.auth()).await?.enabled
-        {
-            let advice = "rights are on at the primary, and off here, so each client could use all keys: first run \
-                          `raftyard ctl user add admin --role root` and `raftyard ctl auth enable`, or give --without-rights";
-            return Err(Error::Refused(advice.to_owned()).into());
-        }
-        Ok(())
+    /// Returns whether rights are on at this cluster.
+    pub(super) async fn has_rights(&self) -> Result<bool, CtlError> {
+        Ok(policy(self.own.auth()).await?.enabled)
     }
 
-    pub(super) async fn has_equal_policy(&self, address: &str) -> Result<bool, CtlError> {
-        let (_, primary) = self.primary(address)?;
+    async fn survey_both(&self) -> Result<Survey, CtlError> {
+        let Primary { mut args, pd, .. } = self.primary();
+        args.pd = servers(&pd).await?;
+        let servers = args.pd.join(",");
+        let admin = choose_servers(&mut args).await?;
+        let (theirs, standby_has_rights) = try_join(policy(admin.auth()), self.has_rights()).await?;
+        *self.primary.lock() = Some(Primary { args, admin, pd });
+        Ok(Survey { servers, primary_has_rights: theirs.enabled, standby_has_rights })
+    }
+
+    /// Compares the policy with that of the primary that is connected.
+    pub(super) async fn has_equal_policy(&self) -> Result<bool, CtlError> {
+        let primary = self.primary().admin;
         let (theirs, own) = try_join(policy(primary.auth_with_hashes()), policy(self.own.auth_with_hashes())).await?;
         Ok(is_copy(&theirs, &own))
     }
 
     async fn copy(&self, Site { address, id, .. }: &Site) -> Result<(), Error> {
         let here = |cause: String| Error::Failed(format!("this cluster: {cause}"));
+        let mut copied = self.copied.lock().await;
         let read = async {
-            let (args, primary) = self.primary(address)?;
-            self.check_level(&primary).await?;
-            // Each read of the hashes is a line in the audit.
-            let (theirs, own) = try_join(policy(primary.auth()), policy(self.own.auth())).await?;
-            if theirs.revision == 0 || *self.copied.lock() == Some((theirs.revision, own.revision)) {
+            let Primary { args, admin: primary, .. } = self.primary();
+            // Each read of the hashes is a line in the audit, so compare the revisions first.
+            let ((), theirs, own) =
+                try_join3(self.check_level(&primary), policy(primary.auth()), policy(self.own.auth())).await?;
+            if theirs.revision == 0 || *copied == Some((theirs.revision, own.revision)) {
                 return Ok(None);
             }
             let theirs = policy(primary.auth_with_hashes()).await?;
@@ -144,7 +194,7 @@ impl<'a> Clusters<'a> {
             }
             Ok(Some((theirs, own)))
         };
-        let Some((theirs, own)) = read.await.map_err(|error| at_primary(address, &error))? else { return Ok(()) };
+        let Some((theirs, own)) = read.await.map_err(|error| self.at_primary(address, &error))? else { return Ok(()) };
         let security = self.args.security.open().map_err(|error| here(error.to_string()))?;
         if let Some(name) = security.name().filter(|name| own.enabled && own.users.contains_key(&**name))
             && !theirs.users.get(&*name).is_some_and(|user| user.roles.contains(ROOT))
@@ -154,33 +204,39 @@ impl<'a> Clusters<'a> {
         let revision = theirs.revision;
         let changed = self.own.change_auth_at(Some(own.revision), &Change::Copy { saved: Box::new(theirs) }).await;
         let state = changed.map_err(|error| here(error.to_string()))?.map_err(|error| here(error.to_string()))?;
-        *self.copied.lock() = Some((revision, state.policy.revision));
+        *copied = Some((revision, state.policy.revision));
         Ok(())
     }
 }
 
 impl Outside for Clusters<'_> {
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Site, Error>> {
-        let connect = async move {
-            let (args, admin) = self.primary(address)?;
-            let (site, _) = open(&args, &admin).await?;
-            self.check_level(&admin).await?;
-            Ok(Site { address: address.to_owned(), ..site })
-        };
-        Box::pin(async move { connect.await.map_err(|error| at_primary(address, &error)) })
+        Box::pin(async move { self.connect_primary(address).await.map_err(|error| self.at_primary(address, &error)) })
+    }
+
+    fn survey<'a>(&'a self, primary: &'a Site) -> BoxFuture<'a, Result<Survey, Error>> {
+        Box::pin(async move { self.survey_both().await.map_err(|error| self.at_primary(&primary.address, &error)) })
     }
 
     fn copy_policy<'a>(&'a self, primary: &'a Site) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(self.copy(primary))
     }
 
+    fn report<'a>(&'a self, _: &'a Site, standby: ClusterId, fault: Option<StandbyFault>) -> BoxFuture<'a, bool> {
+        let path = format!("/standbys/{}", standby.0);
+        let primary = self.primary().admin;
+        Box::pin(async move {
+            let answer = primary.pd(Method::Post, &path, Some(json!({ "fault": fault }))).await;
+            answer.is_ok_and(|answer| answer["stored"] == true)
+        })
+    }
+
     fn tell(&self, text: &str) {
-        match self.wanted.command {
-            Some(StandbyCommand::Replicate) => {
-                let now = Timestamp::from_parts(SystemWallClock.unix_ms(), 0);
-                hints::tell(&format!("{} {}", time::show(now), printable(text)));
-            }
-            _ => hints::tell(&printable(text)),
+        if self.wanted.is_replicator() {
+            let now = Timestamp::from_parts(SystemWallClock.unix_ms(), 0);
+            hints::tell(&format!("{} {}", time::show(now), printable(text)));
+        } else {
+            hints::tell(&printable(text));
         }
     }
 }

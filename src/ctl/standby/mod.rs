@@ -30,7 +30,8 @@ pub async fn run(args: &CtlArgs, admin: &AdminClient, output: Output, wanted: &S
     let Some(command) = &wanted.command else { return show(admin, &clusters, output).await };
     let own = clusters.own_site().await?;
     let (client, id) = (own.client.clone(), own.id.0);
-    let standby = Standby::new(own, &clusters, Options { hold: wanted.hold, ..Options::default() });
+    let options = Options { hold: wanted.hold, without_rights: wanted.is_without_rights(), ..Options::default() };
+    let standby = Standby::new(own, &clusters, options);
     let done = |is_changed: bool, role: &str, text: &str| {
         output.show(&json!({ "role": role, "changed": is_changed }), || hint(text))
     };
@@ -38,23 +39,25 @@ pub async fn run(args: &CtlArgs, admin: &AdminClient, output: Output, wanted: &S
         // This first read also decides an open cluster (T21), which the coordinator needs for a role.
         client.snapshot(client.timestamp().await?).get(standby::KEY).await?;
         match command {
-            StandbyCommand::Create { primary, replace, without_rights } => {
-                if !without_rights {
-                    clusters.check_rights(primary).await?;
-                }
+            StandbyCommand::Create { primary, replace, .. } => {
                 if *replace {
-                    confirm(args.yes, &format!("Cluster {id} loses its keys and users, and gets those of {primary}."))?;
+                    let source = primary.as_deref().unwrap_or("its primary");
+                    confirm(args.yes, &format!("Cluster {id} loses its keys and users, and gets those of {source}."))?;
                 }
-                standby.create(primary, *replace).await?;
+                match primary {
+                    Some(address) => standby.create(address, *replace).await?,
+                    None => standby.create_again(*replace).await?,
+                }
                 done(true, "standby", "this cluster is a standby: `raftyard ctl standby replicate` copies the keys")
             }
-            StandbyCommand::Replicate => Err(standby.replicate().await.into()),
+            StandbyCommand::Replicate => {
+                // At a primary the replicator only waits. A missing certificate must not show first at a switchover.
+                clusters.source_security().open()?;
+                Err(standby.replicate().await.into())
+            }
             StandbyCommand::Verify => verify(&standby, &clusters, output).await,
-            StandbyCommand::Switchover { without_rights } => {
+            StandbyCommand::Switchover { .. } => {
                 if let Some(Status { address, .. }) = standby.status().await? {
-                    if !without_rights {
-                        clusters.check_rights(&address).await?;
-                    }
                     let address = printable(&address);
                     confirm(
                         args.yes,
@@ -66,7 +69,9 @@ pub async fn run(args: &CtlArgs, admin: &AdminClient, output: Output, wanted: &S
                     false => done(false, "primary", IS_PRIMARY),
                 }
             }
-            StandbyCommand::Failover { partial } => failover(args, admin, &standby, output, *partial).await,
+            StandbyCommand::Failover { partial, .. } => {
+                failover(args, admin, &standby, &clusters, output, *partial).await
+            }
             StandbyCommand::Fence => {
                 if let Some(Status { address, .. }) = standby.status().await? {
                     let text = format!("this cluster is a standby of {} already", printable(&address));
@@ -104,28 +109,30 @@ async fn show(admin: &AdminClient, clusters: &Clusters<'_>, output: Output) -> R
     };
     let (address, checkpoint) = (status.as_ref().map(|it| &it.address), status.as_ref().and_then(|it| it.checkpoint));
     let stopped = status.as_ref().and_then(|it| it.stopped.clone());
+    let servers = status.as_ref().map(|it| it.servers.clone()).unwrap_or_default();
     let answer = json!({
         "role": "standby", "primary": address, "checkpoint": checkpoint.map(|at| at.get()),
         "lag_seconds": standby.lag_seconds, "is_consistent": standby.is_consistent,
-        "silent_seconds": standby.silent_seconds, "stopped": stopped,
+        "silent_seconds": standby.silent_seconds, "stopped": stopped, "fault": standby.fault, "servers": servers,
     });
     output.show(&answer, || {
         let silence = format!("last heard {} ago", seconds(standby.silent_seconds));
         card(&[
             ("role", "standby".to_owned()),
             ("primary", list(address.cloned())),
+            ("its servers", list(servers.iter().cloned())),
             ("checkpoint", list(checkpoint.map(|at| format!("{at} ({})", time::show(at))))),
             ("lag", list(standby.lag_seconds.map(seconds))),
             ("consistent", if standby.is_consistent { "yes" } else { "no" }.to_owned()),
             ("replicator", stopped.map_or(silence, |cause| format!("stopped: {cause}"))),
+            ("fault", list(standby.fault.map(|fault| fault.to_string()))),
         ])
     })
 }
 
 async fn verify(standby: &Standby<'_>, clusters: &Clusters<'_>, output: Output) -> Result<(), CtlError> {
     let Verified { checkpoint, keys, differences, differing } = standby.verify().await?;
-    let address = standby.status().await?.map(|status| status.address).unwrap_or_default();
-    let has_equal_users = clusters.has_equal_policy(&address).await?;
+    let has_equal_users = clusters.has_equal_policy().await?;
     let named = Vec::from_iter(differing.iter().map(|key| HexKey(key).to_string()));
     let answer = json!({
         "checkpoint": checkpoint.get(), "keys": keys, "differences": differences, "differing_keys": named,
@@ -149,12 +156,15 @@ async fn failover(
     args: &CtlArgs,
     admin: &AdminClient,
     standby: &Standby<'_>,
+    clusters: &Clusters<'_>,
     output: Output,
     partial: bool,
 ) -> Result<(), CtlError> {
     if admin.gc_state().await?.standby.is_some() {
         standby.check_failover(partial).await?;
-        let loss = match standby.status().await? {
+        let status = standby.status().await?;
+        standby.check_rights(status.as_ref().is_some_and(|it| it.primary_has_rights), clusters.has_rights().await?)?;
+        let loss = match status {
             Some(Status { address, checkpoint: Some(at), lag: Some(lag), .. }) => format!(
                 "This cluster has the writes of {} up to {}, which is {} ago. Later writes are lost.",
                 printable(&address),

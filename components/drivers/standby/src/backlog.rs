@@ -15,9 +15,9 @@ use txn::Client;
 use types::range::copied;
 use types::{Timestamp, planted};
 
+use crate::error::Result;
 use crate::form::Form;
 use crate::sets::{CHANGE_BYTES, Set};
-use crate::site::Result;
 use crate::stored;
 
 /// The changes that the standby lacks.

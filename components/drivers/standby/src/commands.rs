@@ -1,4 +1,4 @@
-//! The commands that set up and maintain a standby: `create`, `replicate`, `verify` and `status` (M11, M12, M15).
+//! The commands that set up and maintain a standby: `create`, `verify` and `status` (M12, M15).
 //!
 //! A *replicator* copies the changes of a primary cluster to its standby. The standby stores a replication *record*. It
 //! names the primary, and has the *checkpoint*: the primary's timestamp up to which the standby has all changes. A
@@ -12,30 +12,36 @@ use futures::future::{ready, try_join};
 use layer::BoxFuture;
 use parking_lot::Mutex;
 use txn::LongRead;
-use types::{KeyRange, Timestamp, planted, successor};
+use types::{KeyRange, StandbyFault, Timestamp, planted, successor};
 
 use crate::compare::{Difference, Side, compare};
+use crate::error::{Error, Result};
 use crate::form::is_local;
 use crate::owner::Owner;
 use crate::promotion::ROLLS_BACK;
 use crate::record::{Clocks, Lineage, Record};
-use crate::run::{REPORT_PERIOD, Run};
 use crate::sets::DESTROYS;
-use crate::site::{Error, Result, Site, Standby};
+use crate::site::{Site, Standby};
 
-/// A replicator takes over when the owner of the epoch has sent no heartbeat to the coordinator for this time.
-const SILENCE: Duration = Duration::from_secs(10);
 /// How far the primary's TSO may be ahead of the standby's. A promotion moves the standby's TSO above the primary's,
 /// and that cannot be undone.
-const MAX_LEAD: Duration = Duration::from_secs(24 * 3600);
+pub(crate) const MAX_LEAD: Duration = Duration::from_secs(24 * 3600);
 /// The most keys that `verify` names.
 const NAMED_KEYS: usize = 10;
+
+const NEEDS_RIGHTS: &str = "rights are on at the primary, and off here, so each client could use all keys: first run \
+    `raftyard ctl user add admin --role root` and `raftyard ctl auth enable`, or give --without-rights";
+const OTHER_LEASE_PREFIX: &str = "the clusters differ in txn.lease-prefix: give this cluster the prefix of the primary";
 
 /// The state of a standby's replication.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// Where the replicator reaches the primary.
+    /// The addresses of the primary that `create` was given.
     pub address: String,
+    /// The addresses of the primary's servers, as the replicator has last seen them.
+    pub servers: Vec<String>,
+    /// Whether rights were on at the primary when the replicator last asked.
+    pub primary_has_rights: bool,
     /// The id of the primary.
     pub primary: u64,
     /// The primary's timestamp of the last consistent state that the standby has had.
@@ -75,6 +81,8 @@ impl Standby<'_> {
             checkpoint: record.checkpoint.map(Timestamp),
             lag: record.caught_up().map(|at| now.since(at)),
             is_consistent: record.torn.is_none(),
+            servers: record.known.servers.split_terminator(',').map(str::to_owned).collect(),
+            primary_has_rights: record.known.has_rights,
             address: record.address,
             stopped: record.stopped,
         }))
@@ -88,8 +96,31 @@ impl Standby<'_> {
     /// After `Refused` the cluster is unchanged, unless the text of the error says otherwise.
     pub async fn create(&self, address: &str, replace: bool) -> Result<()> {
         let primary = self.outside.connect(address).await?;
-        let clocks = self.check_new_primary(&primary).await?;
-        let (own, lineage) = try_join(Lineage::of(&self.own), Lineage::of(&primary)).await?;
+        let (known, has_rights) = self.survey(&primary).await?;
+        if known.has_rights && !has_rights && !self.options.without_rights {
+            return Err(Error::Refused(NEEDS_RIGHTS.to_owned()));
+        }
+        self.follow(&primary, address, replace).await
+    }
+
+    /// Like [`create`](Self::create), for the primary that this standby follows already. If that cluster has become the
+    /// standby of a third one, the third one is the new primary.
+    ///
+    /// # Errors
+    /// `Refused` if this cluster follows no primary, and the errors of `create`.
+    pub async fn create_again(&self, replace: bool) -> Result<()> {
+        let record = Record::needed(Record::newest(&self.own, self.own.role().await?).await?)?;
+        let primary = self.connect(&record).await?;
+        match Record::newest(&primary, primary.role().await?).await?.filter(|it| it.primary.cluster != self.own.id.0) {
+            Some(theirs) => self.follow(&self.connect(&theirs).await?, &theirs.address, replace).await,
+            None => self.follow(&primary, &record.address, replace).await,
+        }
+    }
+
+    async fn follow(&self, primary: &Site, address: &str, replace: bool) -> Result<()> {
+        let clocks = self.check_new_primary(primary).await?;
+        let (own, lineage) = try_join(Lineage::of(&self.own), Lineage::of(primary)).await?;
+        let (known, _) = self.survey(primary).await?;
         let is_kept = |old: &Record| (old.primary, old.own) == (lineage, own) && old.stopped.is_none() && !replace;
         let role = self.own.role().await?;
         let must_be_empty = !replace && !Record::newest(&self.own, role).await?.is_some_and(|old| is_kept(&old));
@@ -100,8 +131,8 @@ impl Standby<'_> {
         let address = address.to_owned();
         let record = match owner.record().await? {
             Some(old) if is_kept(&old) => {
-                self.restore_hold(&primary, &old).await?;
-                Record { address, ..old }
+                self.restore_hold(primary, &old).await?;
+                Record { address, known, ..old }
             }
             // Check again: a client may have written between the first check and the new epoch.
             _ if !replace && self.has_keys().await? => {
@@ -113,13 +144,24 @@ impl Standby<'_> {
                 // Keep the old checkpoint, so that a failover can roll back to it until the full sync ends.
                 let old = old.filter(|old| old.own == own).unwrap_or(Record { clocks, ..Record::default() });
                 let since = owner.role().since.get();
-                let mut record =
-                    Record { since, address, primary: lineage, own, needs_full_sync: true, stopped: None, ..old };
+                let mut record = Record {
+                    since,
+                    address,
+                    primary: lineage,
+                    own,
+                    needs_full_sync: true,
+                    stopped: None,
+                    known,
+                    ..old
+                };
                 owner.tear(&mut record).await?;
                 record
             }
         };
         owner.save(&record).await?;
+        // This command has ended each fault that stops a replicator. The next replicator finds the others again.
+        owner.set_fault(None);
+        self.outside.report(primary, self.own.id, None).await;
         owner.release().await
     }
 
@@ -142,7 +184,7 @@ impl Standby<'_> {
                 "the primary has the id of this cluster: name the standby with --pd, and another cluster here",
             );
         } else if primary.client.lease_prefix() != self.own.client.lease_prefix() {
-            return refuse("the clusters differ in txn.lease-prefix: give this cluster the prefix of the primary");
+            return refuse(OTHER_LEASE_PREFIX);
         } else if primary.role().await?.is_standby() {
             return refuse("that cluster is a standby itself: name its primary");
         }
@@ -168,83 +210,59 @@ impl Standby<'_> {
         Ok(false)
     }
 
+    /// Connects to the primary by the addresses in a record.
+    pub(crate) async fn connect(&self, record: &Record) -> Result<Site> {
+        let Record { address, known, .. } = record;
+        if known.servers.is_empty() || known.servers == *address || planted!("only-typed-address") {
+            return self.outside.connect(address).await;
+        }
+        match self.outside.connect(&known.servers).await {
+            Ok(primary) if primary.id.0 == record.primary.cluster => Ok(primary),
+            // All servers may have been replaced while no replicator ran. The address that a person has given may be a
+            // name that leads to the new ones.
+            first => self.outside.connect(address).await.or(first),
+        }
+    }
+
     /// Connects to the primary that a record names. Fails if replication has stopped, or if either cluster was
     /// replaced, or recovered after a lost quorum, since the record was written.
     pub(crate) async fn primary_of(&self, record: &Record) -> Result<Site> {
-        if let Some(cause) = &record.stopped {
-            return Err(Error::Refused(cause.clone()));
+        if record.stopped.as_deref() == Some(ROLLS_BACK) {
+            return Err(Error::Refused(ROLLS_BACK.to_owned()));
+        } else if Lineage::of(&self.own).await? != record.own {
+            return Err(Error::unfit(StandbyFault::StandbyRecovered, StandbyFault::StandbyRecovered.to_string()));
         }
-        let primary = self.outside.connect(&record.address).await?;
-        let (own, theirs) = try_join(Lineage::of(&self.own), Lineage::of(&primary)).await?;
-        let cause = if own != record.own {
-            "a recovery of this cluster may have lost copied keys".to_owned()
-        } else if theirs.cluster != record.primary.cluster {
-            format!("{} is now cluster {}, and not {}", record.address, theirs.cluster, record.primary.cluster)
-        } else if theirs != record.primary {
-            "a recovery of the primary may have lost keys that this cluster has".to_owned()
-        } else {
-            return Ok(primary);
-        };
-        Err(Error::broken(&cause))
-    }
-
-    /// Runs the replicator. It waits while this cluster is a primary, or while another replicator is active. It returns
-    /// only with an error that needs an operator.
-    pub async fn replicate(&self) -> Error {
-        let mut epoch = Timestamp::ZERO;
-        let mut last_address = None;
-        loop {
-            match Box::pin(self.replicate_once(&mut epoch, &mut last_address)).await {
-                Ok(reason) => self.tell(&format!("the replicator waits: {reason}")),
-                Err(Error::Failed(cause) | Error::Full(cause)) => {
-                    self.tell(&format!("the replicator begins again: {cause}"))
-                }
-                Err(refusal) => return refusal,
+        let primary = self.connect(record).await?;
+        // Check the primary before the reason of a stop. A recovery ends the primary's history too, but then the
+        // standby may be the better copy.
+        if Lineage::of(&primary).await? != record.primary {
+            return Err(primary_changed(record, &primary));
+        }
+        match record.stopped.as_deref() {
+            Some(DESTROYS) => Err(Error::unfit(StandbyFault::Other, DESTROYS)),
+            Some(cause) => Err(Error::unfit(StandbyFault::NeedsFullSync, cause)),
+            None if primary.client.lease_prefix() != self.own.client.lease_prefix() => {
+                Err(Error::unfit(StandbyFault::Other, OTHER_LEASE_PREFIX))
             }
-            self.own.client.host().sleep(REPORT_PERIOD).await;
+            None => Ok(primary),
         }
     }
 
-    /// Replicates under one epoch until an error occurs, or returns the reason why the replicator must wait.
-    ///
-    /// `epoch` is the last epoch that this replicator has tried to take. If the standby still has it, the replicator
-    /// need not wait for a missed heartbeat.
-    async fn replicate_once(&self, epoch: &mut Timestamp, last_address: &mut Option<String>) -> Result<&'static str> {
-        let role = self.own.role().await?;
-        let Some(record) = Record::newest(&self.own, role).await? else {
-            // `planted!` switches on a deliberate bug for mutation tests. In production this branch never runs.
-            if let Some(address) = last_address.as_ref().filter(|_| planted!("replicator-orders-full-sync")) {
-                self.create(address, true).await?;
-            }
-            return Ok(if role.is_standby() { "this standby has no primary" } else { "this cluster is a primary" });
-        };
-        *last_address = Some(record.address.clone());
-        if role.epoch != *epoch && self.own.client.timestamp().await?.since(role.heard) < SILENCE {
-            return Ok("another replicator or command is at work, or was until a moment ago");
-        } else if record.stopped.as_deref() == Some(ROLLS_BACK) {
-            // A failover is rolling this standby back to its checkpoint. Wait, and do not exit: this cluster needs its
-            // replicator again when it becomes a standby later. Do not take over either, although the failover sends no
-            // heartbeats while it rolls back.
-            return Ok(ROLLS_BACK);
+    /// Fails if the primary's own replication record shows that it has become the standby of a third cluster.
+    pub(crate) fn check_not_taken(&self, of_primary: Option<&Record>) -> Result<()> {
+        match of_primary.map(|record| record.primary.cluster).filter(|third| *third != self.own.id.0) {
+            Some(third) => Err(Error::unfit(
+                StandbyFault::NeedsFullSync,
+                format!("the primary has become a standby of cluster {third}"),
+            )),
+            None => Ok(()),
         }
-        let primary = self.primary_of(&record).await?;
-        if primary.role().await?.is_standby() {
-            return Ok("the primary is a standby too: if a switchover has stopped, repeat it");
-        }
-        *epoch = self.own.client.timestamp().await?;
-        let run = Run::begin(self, Owner::claim_with(&self.own, role, *epoch).await?, &primary, &record).await?;
-        let work = async {
-            let sets = run.open().await?;
-            self.tell(&format!("the replicator follows cluster {} at {}", primary.id.0, primary.address));
-            run.follow(sets, None).await
-        };
-        run.beside(Box::pin(work)).await.map(|()| "it has followed enough")
     }
 
     /// Compares all keys with the primary's, at the present checkpoint.
     ///
     /// # Errors
-    /// `Refused` if the standby is not consistent; `Broken` if the primary no longer has the checkpoint.
+    /// `Refused` if the standby is not consistent; `Unfit` if the primary no longer has the checkpoint.
     pub async fn verify(&self) -> Result<Verified> {
         let own = &LongRead::begin(&self.own.client).await?;
         let role = self.own.role().await?;
@@ -254,7 +272,7 @@ impl Standby<'_> {
         };
         let primary = self.primary_of(&record).await?;
         let Some(theirs) = LongRead::at(&primary.client, checkpoint).await? else {
-            return Err(Error::broken("the primary no longer has the checkpoint"));
+            return Err(Error::unfit(StandbyFault::NeedsFullSync, "the primary no longer has the checkpoint"));
         };
         let verified = Mutex::new(Verified { checkpoint, ..Verified::default() });
         let count = |differences: Vec<Difference>| -> BoxFuture<'_, Result<()>> {
@@ -270,4 +288,17 @@ impl Standby<'_> {
         theirs.end().await;
         Ok(Verified { keys: keys?, ..verified.into_inner() })
     }
+}
+
+/// Returns the error for a primary that is no longer the one which a record names.
+fn primary_changed(record: &Record, primary: &Site) -> Error {
+    let change = if primary.id.0 == record.primary.cluster {
+        "a recovery of the primary may have lost keys that this cluster has".to_owned()
+    } else {
+        format!("{} is now cluster {}, and not {}", primary.address, primary.id.0, record.primary.cluster)
+    };
+    let fault = StandbyFault::PrimaryChanged;
+    let fence = fault.remedy_at_primary().map(|step| step.at(primary.id));
+    let remedies = fence.into_iter().chain(fault.remedies()).collect();
+    Error::Unfit { fault, cause: format!("{change}, so this standby may be the best copy that is left"), remedies }
 }

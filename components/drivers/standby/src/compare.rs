@@ -17,9 +17,9 @@ use layer::{BoxFuture, in_parallel};
 use txn::{Client, LongRead, Snapshot, VersionScan};
 use types::{Growth, KeyRange, Timestamp};
 
+use crate::error::{Error, Result, retry};
 use crate::form::{Form, Pair, is_local};
 use crate::owner::{Owner, Write};
-use crate::site::{Error, Result, retry};
 
 /// The most regions that are compared at a time.
 const WORKERS: usize = 4;

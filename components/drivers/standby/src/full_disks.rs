@@ -21,10 +21,10 @@ use txn::watch::Order;
 use types::{Growth, Instant, Timestamp, planted};
 
 use crate::backlog::Backlog;
+use crate::error::{Error, Result, is_taken};
 use crate::form::Form;
 use crate::run::{Goal, READ_AGAIN_PAUSE, Run, is_reached};
 use crate::sets::Set;
-use crate::site::{Error, Result, is_taken};
 
 /// The least time between two writes that free nothing, such as those of the primary's keep-alives. Each one leaves old
 /// versions on the full disks. This is also how often the replicator looks whether the disks have space again.
@@ -128,7 +128,7 @@ impl Run<'_> {
         let mut next_write = host.now();
         while !is_reached(goal) {
             backlog.add(sets.next(ready(())).await?, standby).await?;
-            if backlog.memory() > self.standby.options.part_bytes {
+            if backlog.memory() > self.standby.options.backlog_bytes {
                 return Ok(End::TooLarge);
             }
             let Some(at) = backlog.whole_at() else { continue };

@@ -9,7 +9,7 @@
 //! the standby in one transaction. If it wrote each change as it arrived, a failover could keep `a` without `b`.
 //!
 //! [`Standby`] has the commands of `raftyard ctl standby`, as futures over two clusters, each of which is a [`Site`].
-//! `docs/internals/design/standby.md` has the rules M8 to M18.
+//! `docs/internals/design/standby.md` has the rules M8 to M20.
 //!
 //! Invariants:
 //! - A standby has a fencing token, its *epoch*. Only the replicator or command that has set the present epoch can
@@ -24,25 +24,30 @@
 //! - The replicator keeps the primary's old versions only by its hold, and renews that only after progress (M13).
 //! - Full disks take the record, so they stop no change of roles. They take the primary's changes only if these free as
 //!   much as they put (M18).
+//! - Whatever keeps the standby from taking over is stored at both coordinators, so that health shows it (M20).
 //!
 //! This crate must never know a socket, read a clock or start a thread, so the simulator runs it as it is.
 //!
-//! Reading order: `site`, `record`, `owner`; `form`, `compare`, `sets`, `stored`, `run`; `backlog`, `full_disks`;
-//! `commands`, `promotion`.
+//! Reading order: `site`, `error`, `record`, `owner`; `form`, `compare`, `sets`, `stored`, `run`, `upkeep`; `backlog`,
+//! `full_disks`; `commands`, `replicator`, `promotion`.
 
 mod backlog;
 mod commands;
 mod compare;
+mod error;
 mod form;
 mod full_disks;
 mod owner;
 mod promotion;
 mod record;
+mod replicator;
 mod run;
 mod sets;
 mod site;
 mod stored;
+mod upkeep;
 
 pub use commands::{Status, Verified};
+pub use error::Error;
 pub use record::KEY;
-pub use site::{Error, Options, Outside, Site, Standby};
+pub use site::{Options, Outside, Site, Standby, Survey};

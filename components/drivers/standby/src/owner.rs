@@ -18,10 +18,11 @@ use layer::in_parallel;
 use parking_lot::Mutex;
 use txn::watch::Hold;
 use txn::{BatchSize, Isolation, Transaction, TxnOptions};
-use types::{ClusterRole, ErrorKind, Growth, RoleChange, Timestamp, planted};
+use types::{Band, ClusterRole, ErrorKind, Growth, RoleChange, StandbyFault, Timestamp, planted};
 
+use crate::error::{Error, Result, retry, retry_until_full};
 use crate::record::{KEY, Record, Torn};
-use crate::site::{Error, Result, Site, retry, retry_until_full};
+use crate::site::Site;
 
 /// The lifetime of the hold (a service GC safe point) on a torn standby's last consistent state. The hold lasts that
 /// long only if no replicator runs or the disks are full, and then little is written. Health names it on a full disk.
@@ -60,7 +61,7 @@ async fn swap(site: &Site, change: RoleChange) -> Result<ClusterRole> {
 
 /// Makes a cluster a primary again that was fenced with `epoch`. Fails if it has another epoch.
 pub(crate) async fn undo_fence(site: &Site, epoch: Timestamp) -> Result<()> {
-    let role = ClusterRole { epoch: site.client.timestamp().await?, ..ClusterRole::default() };
+    let role = site.role().await?.promoted(site.client.timestamp().await?);
     swap(site, RoleChange { expected: epoch, role, above: None }).await?;
     Ok(site.client.spread_epoch(role.epoch).await?)
 }
@@ -82,7 +83,13 @@ impl<'a> Owner<'a> {
         let since = if seen.is_standby() { seen.since } else { epoch };
         let role = ClusterRole { since, epoch, heard: epoch, ..seen };
         let role = swap(site, RoleChange { expected: seen.epoch, role, above: None }).await?;
-        Ok(Self { site, role: Mutex::new(role), fenced_at: site.client.enforce_epoch(epoch).await? })
+        let end = site.client.end_writers(epoch).await?;
+        // The clients of a primary wait from now on, so its TSO skips the time until `end`. A standby waits for that
+        // time, because replicators that restart again and again would drive its TSO far ahead of the clock.
+        if !seen.is_standby() {
+            swap(site, RoleChange { expected: epoch, role: ClusterRole { heard: end, ..role }, above: None }).await?;
+        }
+        Ok(Self { site, role: Mutex::new(role), fenced_at: site.client.timestamp_above(end).await? })
     }
 
     pub(crate) fn role(&self) -> ClusterRole {
@@ -102,6 +109,11 @@ impl<'a> Owner<'a> {
         let mut role = self.role.lock();
         role.caught_up = record.caught_up().unwrap_or_default();
         role.consistent_from = if record.torn.is_some() { Timestamp::MAX } else { role.consistent_from.min(at) };
+    }
+
+    /// Notes for the next report why the standby is not fit to take over, or that it is fit (M20).
+    pub(crate) fn set_fault(&self, fault: Option<StandbyFault>) {
+        self.role.lock().fault = fault;
     }
 
     /// Sends the coordinator a heartbeat with the state of the standby (M15).
@@ -216,7 +228,7 @@ impl<'a> Owner<'a> {
 
     /// Changes the role, and takes a new epoch for this owner. With `above`, the TSO also jumps above that timestamp,
     /// and the cluster's history ends: the coordinator removes all holds, and moves the safe point to the present.
-    async fn renew(&self, change: fn(ClusterRole) -> ClusterRole, above: Option<Timestamp>) -> Result<()> {
+    async fn renew(&self, change: impl FnOnce(ClusterRole) -> ClusterRole, above: Option<Timestamp>) -> Result<()> {
         let (old, epoch) = (self.role(), self.site.client.timestamp().await?);
         let mut role = ClusterRole { epoch, ..change(old) };
         // Advance the heartbeat time with the TSO. Otherwise a replicator sees a missed heartbeat, and takes over.
@@ -232,9 +244,10 @@ impl<'a> Owner<'a> {
     }
 
     /// Moves the TSO above a timestamp of the old primary, so that timestamps and fencing tokens keep rising. Also ends
-    /// the history, so that each watch cursor and etcd revision of the old primary is refused here (M16).
-    pub(crate) async fn begin_history(&self, above: Timestamp) -> Result<()> {
-        self.renew(|role| role, Some(above)).await?;
+    /// the history, so that each watch cursor and etcd revision of the old primary is refused here (M16). With a
+    /// `band`, all later timestamps lie in that band (M19).
+    pub(crate) async fn begin_history(&self, above: Timestamp, band: Option<Band>) -> Result<()> {
+        self.renew(|role| ClusterRole { band: band.or(role.band), ..role }, Some(above)).await?;
         let client = self.site.client.under_epoch(self.role().epoch).adding_no_data();
         let adopt = |txn: Transaction| async move { etcd::adopt_standby(&txn, self.site.id).await };
         retry(|| client.transact_with(options(), adopt)).await
@@ -242,6 +255,6 @@ impl<'a> Owner<'a> {
 
     /// Makes the cluster a primary, if the epoch is still this owner's.
     pub(crate) async fn promote(self) -> Result<()> {
-        self.renew(|_| ClusterRole::default(), None).await
+        self.renew(|role| role.promoted(role.epoch), None).await
     }
 }

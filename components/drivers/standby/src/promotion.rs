@@ -16,13 +16,15 @@ use std::time::Duration;
 use futures::future::try_join;
 use txn::Transaction;
 use txn::watch::WatchHandle;
-use types::{ClusterRole, Growth, Timestamp};
+use types::{Band, ClusterRole, Growth, StandbyFault, Timestamp};
 
+use crate::commands::MAX_LEAD;
 use crate::compare::full_sync;
+use crate::error::{Error, Result, is_taken, retry};
 use crate::owner::{Owner, undo_fence};
-use crate::record::{Clocks, KEY, Lineage, Record};
+use crate::record::{Clocks, KEY, Known, Lineage, Record};
 use crate::run::Run;
-use crate::site::{Error, Result, Site, Standby, is_taken, retry};
+use crate::site::{Site, Standby};
 
 /// A switchover fences the primary only after a round of catching up has taken at most this time. That keeps the pause
 /// of writes short.
@@ -31,9 +33,15 @@ const NEAR: Duration = Duration::from_secs(2);
 const APPROACHES: usize = 10;
 /// How often a round looks whether the checkpoint has reached its goal.
 const LOOK_PERIOD: Duration = Duration::from_millis(10);
-/// A failover adds this margin to its estimate of the primary's TSO. It cannot ask the primary, and a TSO jumps forward
-/// at each election of its leader.
+/// A failover moves the TSO this far above a timestamp of the old primary, whose TSO jumps forward at each election of
+/// its leader.
 const MARGIN: Duration = Duration::from_secs(10);
+/// The margin above a mere estimate of that timestamp. A recovery after a lost quorum may have moved the old primary's
+/// TSO by a minute since the standby has last heard of it. With a lead of five minutes, the clock would never catch up
+/// (T17).
+const ESTIMATE_MARGIN: Duration = Duration::from_secs(120);
+/// How long a failover waits for a timestamp of the old primary.
+const OLD_PRIMARY_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) const ROLLS_BACK: &str =
     "a failover has begun to roll this standby back: repeat `raftyard ctl standby failover`";
@@ -71,18 +79,19 @@ impl Standby<'_> {
             return Err(Error::Refused(advice.to_owned()));
         }
         let primary = self.primary_of(&record).await?;
-        self.check_not_taken(Record::newest(&primary, primary.role().await?).await?)?;
+        self.check_not_taken(Record::newest(&primary, primary.role().await?).await?.as_ref())?;
         self.outside.copy_policy(&primary).await?;
         self.restore_hold(&primary, &record).await?;
+        let (known, has_rights) = self.survey(&primary).await?;
+        self.check_rights(known.has_rights, has_rights)?;
 
         self.tell("step 1 of 4: catching up");
         let run = Run::begin(self, Owner::claim(&self.own, role).await?, &primary, &record).await?;
         let fenced_with = OnceLock::new();
         let take_over = async {
             let old = run.beside(Box::pin(self.drain(&run, &primary, &fenced_with))).await?;
-            self.outside.copy_policy(&primary).await?;
             self.tell("step 3 of 4: making the old primary a standby of this cluster");
-            run.owner.begin_history(primary.client.timestamp().await?).await?;
+            run.owner.begin_history(primary.client.timestamp().await?, None).await?;
             Ok(old)
         };
         let old = match take_over.await {
@@ -99,6 +108,7 @@ impl Standby<'_> {
             own: record.primary,
             clocks: Clocks { primary: checkpoint.get(), own: theirs.get() },
             checkpoint: Some(checkpoint.get()),
+            known: Known { servers: self.own.address.clone(), has_rights, band: role.band },
             ..Record::default()
         };
         // This write uses the epoch that has fenced the old primary. So it fails if that cluster has changed its role
@@ -106,11 +116,12 @@ impl Standby<'_> {
         // checkpoint.
         // If its disks refuse even this write, go on without it. Otherwise neither cluster would serve.
         let is_reversed = is_taken(old.save(&reversed).await)?;
-        old.release().await?;
 
         self.tell("step 4 of 4: making this cluster the primary");
         run.owner.promote().await?;
         self.open_for_clients().await?;
+        // Without this release, the replicator of the old primary only begins ten seconds later.
+        drop(old.release().await);
         // Remove our hold at the old primary last, because a repeated switchover needs the changes that it protects. A
         // failure does no harm: the replicator of that cluster removes the hold too.
         drop(primary.client.remove_hold(&self.own.hold_name()).await);
@@ -121,15 +132,17 @@ impl Standby<'_> {
         Ok(true)
     }
 
-    /// Fails if the primary's own replication record shows that it has become the standby of a third cluster.
-    fn check_not_taken(&self, of_primary: Option<Record>) -> Result<()> {
-        match of_primary.map(|record| record.primary.cluster).filter(|third| *third != self.own.id.0) {
-            Some(third) => Err(Error::Refused(format!(
-                "the primary has become a standby of cluster {third}: run `raftyard ctl standby create ADDRESS --replace` \
-                 with the address of that cluster"
-            ))),
-            None => Ok(()),
+    /// Refuses the promotion of a standby at which each client could use all keys (M5).
+    ///
+    /// # Errors
+    /// `Unfit` if rights are on only at the primary, unless the options allow that.
+    pub fn check_rights(&self, at_primary: bool, at_standby: bool) -> Result<()> {
+        if at_primary && !at_standby && !self.options.without_rights {
+            let cause = "rights are on at the primary, and off here, so each client could use all keys, which only \
+                         --without-rights accepts";
+            return Err(Error::unfit(StandbyFault::RightsOff, cause));
         }
+        Ok(())
     }
 
     /// Catches up, fences the primary, and applies its last changes. Returns the owner of the primary's new epoch.
@@ -145,6 +158,9 @@ impl Standby<'_> {
         let last = OnceLock::new();
         let fence = async {
             self.approach(run, primary, &watch).await?;
+            // If this command stops from now on, health tells the operator to repeat it.
+            run.owner.set_fault(Some(StandbyFault::Switching));
+            run.owner.report().await?;
             self.tell("step 2 of 4: the primary stops its writes; after an interruption, repeat this command");
             let role = primary.role().await?;
             let old = if role.is_standby() {
@@ -153,8 +169,11 @@ impl Standby<'_> {
                 let epoch = primary.client.timestamp().await?;
                 Owner::claim_with(primary, role, *fenced_with.get_or_init(|| epoch)).await?
             };
-            self.check_not_taken(old.record().await?)?;
+            // Ask for the last changes at once, because the clients wait. The watch itself stops before the keys of a
+            // third cluster.
             watch.want(*last.get_or_init(|| old.fenced_at));
+            let (theirs, ()) = try_join(old.record(), self.outside.copy_policy(primary)).await?;
+            self.check_not_taken(theirs.as_ref())?;
             Ok(old)
         };
         let is_drained = || last.get().is_some_and(|last| run.has_reached(*last));
@@ -180,7 +199,7 @@ impl Standby<'_> {
         Err(Error::Refused(advice.to_owned()))
     }
 
-    /// Makes this standby a primary, without any request to the old primary. Returns `None` if the cluster is a primary
+    /// Makes this standby a primary, whether the old primary answers or not. Returns `None` if the cluster is a primary
     /// already, and otherwise `Some` with the checkpoint, if there is one.
     ///
     /// # Errors
@@ -215,11 +234,34 @@ impl Standby<'_> {
         // Copied data have other timestamps than at the primary, so they need a new history. A cluster that was only
         // fenced has its own data, so it keeps its history, and its watches and standbys can go on.
         if record.is_some() || has_had_primary(role) {
-            let now = self.own.client.timestamp().await?;
-            owner.begin_history(record.map_or(now, |record| record.primary_time(now)).plus(MARGIN)).await?;
+            // Without a record, the old primary's band is unknown. It is most likely not this cluster's own.
+            let band = record.as_ref().map_or(role.band.unwrap_or(Band::Upper), |it| Band::after(it.known.band));
+            owner.begin_history(self.above_old_primary(record.as_ref()).await?, Some(band)).await?;
         }
         owner.promote().await?;
         self.open_for_clients().await.map(|()| Some(checkpoint))
+    }
+
+    /// Returns a timestamp above all that the old primary has given, so that fencing tokens keep rising.
+    async fn above_old_primary(&self, record: Option<&Record>) -> Result<Timestamp> {
+        let now = self.own.client.timestamp().await?;
+        let Some(record) = record else { return Ok(now.plus(ESTIMATE_MARGIN)) };
+        let ask = async {
+            let primary = self.connect(record).await.ok().filter(|primary| primary.id.0 == record.primary.cluster)?;
+            try_join(primary.role(), async { Ok(primary.client.timestamp().await?) }).await.ok()
+        };
+        let host = self.own.client.host();
+        let answer = host.before(host.now() + OLD_PRIMARY_TIMEOUT, Box::pin(ask)).await.flatten();
+        if answer.is_some_and(|(role, _)| !role.is_standby()) {
+            self.tell("the old primary answers, and takes writes: run `raftyard ctl standby fence` there now");
+        }
+        // A wrong clock at the old primary must not move this TSO for good. And a recovery there may have lost the
+        // bound of its timestamps, so its answer does not replace the estimate.
+        let estimate = record.primary_time(now);
+        Ok(match answer.filter(|(_, theirs)| theirs.since(now) <= MAX_LEAD) {
+            Some((_, theirs)) => theirs.max(estimate).plus(MARGIN),
+            None => estimate.plus(ESTIMATE_MARGIN),
+        })
     }
 
     /// Checks whether [`failover`](Self::failover) would be refused, and changes nothing.

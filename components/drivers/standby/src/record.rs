@@ -7,9 +7,10 @@ use bytes::Bytes;
 use futures::future::try_join;
 use serde::{Deserialize, Serialize};
 use txn::Snapshot;
-use types::{ClusterRole, KeyRange, Timestamp};
+use types::{Band, ClusterRole, KeyRange, Timestamp};
 
-use crate::site::{Error, Result, Site};
+use crate::error::{Error, Result};
+use crate::site::Site;
 
 /// The key under which a standby stores its replication record.
 pub const KEY: Bytes = Bytes::from_static(b"raftyard/standby");
@@ -51,13 +52,29 @@ pub(crate) struct Clocks {
     pub(crate) own: u64,
 }
 
+/// What the replicator has last learned about the primary. A failover needs it when the primary no longer answers. The
+/// records of release 0.5.0 lack these fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default)]
+pub(crate) struct Known {
+    /// The addresses of the primary's servers, with commas between them. They follow servers that are replaced.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) servers: String,
+    /// Whether rights are on at the primary.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_rights: bool,
+    /// The band of the primary's timestamps (M19).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) band: Option<Band>,
+}
+
 /// The replication record, which is the value of [`KEY`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 pub(crate) struct Record {
     /// When this cluster became a standby. If the cluster's role names another time, the record is left over from an
     /// earlier period as a standby, and is ignored.
     pub(crate) since: u64,
-    /// Where the replicator reaches the primary.
+    /// The addresses of the primary that `create` was given, with commas between them.
     pub(crate) address: String,
     pub(crate) primary: Lineage,
     pub(crate) own: Lineage,
@@ -70,6 +87,8 @@ pub(crate) struct Record {
     pub(crate) needs_full_sync: bool,
     /// The reason why replication has stopped until an operator acts, if it has.
     pub(crate) stopped: Option<String>,
+    #[serde(flatten)]
+    pub(crate) known: Known,
 }
 
 impl Record {
@@ -126,6 +145,9 @@ mod tests {
             r#""torn":{"until":12,"whole_at":13},"needs_full_sync":true,"stopped":"why"}"#
         );
         assert_eq!(Record::decode(text.as_bytes()).map(|record| record.encode()), Some(text.into()));
+        let longer = text.replace(r#""why"}"#, r#""why","servers":"a:2,b:2","has_rights":true,"band":"upper"}"#);
+        let known = Known { servers: "a:2,b:2".to_owned(), has_rights: true, band: Some(Band::Upper) };
+        assert_eq!(Record::decode(longer.as_bytes()).map(|it| (it.encode(), it.known)), Some((longer.into(), known)));
         assert!((0..text.len()).all(|end| Record::decode(&text.as_bytes()[..end]).is_none()));
     }
 

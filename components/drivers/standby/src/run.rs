@@ -5,32 +5,28 @@
 //! *part*, and leaves the standby *torn*: it may then have only a part of one of the primary's transactions. A *full
 //! sync* compares all keys, and writes the differences.
 //!
-//! A *hold* (a named service GC safe point) at the primary keeps the changes after the checkpoint. `full_disks.rs`
-//! takes over while the standby's disks refuse the sets.
+//! A *hold* (a named service GC safe point) at the primary keeps the changes after the checkpoint. `upkeep.rs`
+//! renews that hold, and `full_disks.rs` takes over while the standby's disks refuse the sets.
 
-use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt;
 use futures::channel::oneshot;
-use futures::future::{Either, join, ready, select, try_join};
+use futures::future::{Either, join, ready, select};
 use parking_lot::Mutex;
-use txn::watch::{Order, WatchError};
+use txn::watch::Order;
 use types::{Growth, Timestamp, planted};
 
 use crate::compare::full_sync;
+use crate::error::{Error, Result, is_taken};
 use crate::owner::{Owner, Write};
-use crate::record::{Clocks, Record};
+use crate::record::{Clocks, Known, Record};
 use crate::sets::{Set, Sets};
-use crate::site::{Error, Result, Site, Standby, is_taken};
+use crate::site::{Site, Standby};
 use crate::stored;
 
-/// How often the replicator reports its checkpoint to the standby's coordinator, and renews its hold at the primary.
-pub(crate) const REPORT_PERIOD: Duration = Duration::from_secs(1);
-/// How often the replicator copies the policy: the users, roles and quotas.
-const POLICY_PERIOD: Duration = Duration::from_secs(5);
 /// The least time between the starts of two writes. Changes that arrive within this time share a transaction.
 const WRITE_PERIOD: Duration = Duration::from_millis(50);
 /// The pause before the primary is read again, when full disks have not taken what was read.
@@ -55,11 +51,13 @@ pub(crate) struct Run<'a> {
     record: Mutex<Record>,
     /// The timestamp of the hold: the primary must keep its history from here on. It is zero while a full sync is
     /// ordered and has not chosen its snapshot yet.
-    held: Mutex<Timestamp>,
+    pub(crate) held: Mutex<Timestamp>,
     /// Whether the standby has taken a write, or a full sync has done a page, since the hold was last renewed.
-    has_progress: AtomicBool,
+    pub(crate) has_progress: AtomicBool,
     /// Whether the standby was torn when the present reading of the changes began. It then has some of them already.
     reads_again: AtomicBool,
+    /// The newest facts about the primary. Each commit stores them in the record.
+    pub(crate) known: Mutex<Known>,
 }
 
 impl<'a> Run<'a> {
@@ -83,10 +81,13 @@ impl<'a> Run<'a> {
             owner.drop_fallback().await?;
         }
         let held = if record.needs_full_sync { Timestamp::ZERO } else { Timestamp(record.checkpoint.unwrap_or(0)) };
+        // Survey before the first commit, so that no checkpoint is stored without the facts that a failover needs.
+        let (known, _) = standby.survey(primary).await?;
         Ok(Self {
             standby,
             owner,
             primary,
+            known: Mutex::new(known),
             record: Mutex::new(record),
             held: Mutex::new(held),
             has_progress: AtomicBool::new(false),
@@ -104,94 +105,12 @@ impl<'a> Run<'a> {
         record.torn.is_none() && record.checkpoint >= Some(at.get())
     }
 
-    /// Runs `work` together with three background loops, which send heartbeats, renew the hold, and copy the policy.
-    /// The loops are independent, so that heartbeats go on while the primary is unreachable.
-    pub(crate) async fn beside<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
-        let upkeep = try_join(self.keep_reporting(), try_join(self.keep_history(), self.keep_policy()));
-        let outcome = match select(pin!(work), pin!(upkeep)).await {
-            Either::Left((outcome, _)) => outcome,
-            Either::Right((Err(error), _)) => Err(error),
-        };
-        // Persist the failure, so that `status` shows it and a restart does not resume. For example, a corrected
-        // setting at the primary does not bring back the range deletes that the watch has missed.
-        if let Err(Error::Broken(cause)) = &outcome {
-            self.owner.save(&Record { stopped: Some(cause.clone()), ..self.stored().await? }).await?;
-        }
-        outcome
-    }
-
-    /// Reads the stored record. A cancelled write may still commit, so this first ends all running transactions at the
-    /// standby.
-    async fn stored(&self) -> Result<Record> {
-        self.owner.site.client.enforce_epoch(self.owner.role().epoch).await?;
-        Record::needed(self.owner.record().await?)
-    }
-
     pub(crate) async fn pause(&self, time: Duration) {
         self.owner.site.client.host().sleep(time).await;
     }
 
-    async fn keep_reporting(&self) -> Result<Infallible> {
-        loop {
-            self.owner.report().await?;
-            self.pause(REPORT_PERIOD).await;
-        }
-    }
-
-    /// Renews the hold after each progress. Without progress the hold runs down, so that a standby that is stuck does
-    /// not fill the primary's disks for ever. Fails if somebody has removed the hold.
-    async fn keep_history(&self) -> Result<Infallible> {
-        loop {
-            match self.look_after_hold().await {
-                Ok(()) => {}
-                Err(removal @ WatchError::HoldRemoved { .. }) => {
-                    // A switchover removes the hold too. It has then taken the epoch, and this report fails.
-                    self.owner.report().await?;
-                    return Err(removal.into());
-                }
-                Err(error) => self.standby.tell(&format!("the hold at the primary is not renewed: {error}")),
-            }
-            self.pause(REPORT_PERIOD).await;
-        }
-    }
-
-    async fn look_after_hold(&self) -> Result<(), WatchError> {
-        let client = &self.primary.client;
-        let hold = self.standby.hold_of(self.owner.site);
-        // Take a timestamp even when there is no hold to renew. That keeps the client's estimate of the primary's time
-        // fresh, which the lag is computed from.
-        client.timestamp().await?;
-        // Read the flag first, so that the timestamp is at least that of the progress.
-        let has_progress = self.has_progress.swap(false, Ordering::Relaxed);
-        let at = *self.held.lock();
-        if at == Timestamp::ZERO {
-            return Ok(());
-        }
-        // `planted!` switches on a deliberate bug for mutation tests, and is false in production.
-        if has_progress || planted!("hold-renewed-without-progress") {
-            let renewed = client.renew_hold(&hold, at, Timestamp::MAX).await;
-            self.has_progress.fetch_or(renewed.is_err(), Ordering::Relaxed);
-            return renewed.map(drop);
-        }
-        match client.has_hold(&hold.name).await? {
-            Some(false) => Err(WatchError::HoldRemoved { name: hold.name }),
-            Some(true) | None => Ok(()),
-        }
-    }
-
     fn note_progress(&self) {
         self.has_progress.store(true, Ordering::Relaxed);
-    }
-
-    /// Copies the policy periodically. A temporary failure is only reported, because the keys matter more.
-    async fn keep_policy(&self) -> Result<Infallible> {
-        loop {
-            match self.standby.outside.copy_policy(self.primary).await {
-                Err(Error::Failed(cause)) => self.standby.tell(&format!("the users are not copied: {cause}")),
-                outcome => outcome?,
-            }
-            self.pause(POLICY_PERIOD).await;
-        }
     }
 
     /// Runs the full sync, if one is ordered. Returns the reader of the changes after the checkpoint.
@@ -300,6 +219,7 @@ impl<'a> Run<'a> {
     async fn commit(&self, writes: &[Write], mut record: Record, at: Timestamp, growth: Growth) -> Result<()> {
         let own = self.owner.site.client.timestamp().await?.get();
         record.clocks = Clocks { primary: at.plus(self.primary.client.age_of(at)).get(), own };
+        record.known = self.known.lock().clone();
         self.owner.commit(writes, &record, growth).await?;
         // Move the hold only after the commit. Otherwise, after a crash, the primary's GC could remove changes that the
         // standby lacks (K14).

@@ -10,22 +10,28 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{Either, FusedFuture, select};
-use txn::watch::{Batch, ByteWatch, Change, Order, Start, WatchOptions};
+use txn::watch::{Batch, ByteWatch, Change, Order, Stall, Start, WatchOptions};
 use txn::{Client, LeaseRecords, Versioned};
 use types::range::copied;
-use types::{KeyRange, Timestamp, successor};
+use types::{Instant, KeyRange, StandbyFault, Timestamp, planted, successor};
 
+use crate::error::{Error, Result, retry};
 use crate::form::{Form, is_local};
 use crate::owner::Write;
 use crate::record::{KEY, Record};
-use crate::site::{Error, Result, Site, Standby, retry};
+use crate::site::{Site, Standby};
 
 /// The estimated memory of a change, without its key and its value.
 pub(crate) const CHANGE_BYTES: usize = 256;
+
+/// A replicator gives way to a spare one when the primary, or one of its regions, has not answered for this time. The
+/// time is longer than an election at the primary, and far below the lag that health reports.
+pub(crate) const PRIMARY_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(crate) const DESTROYS: &str = "range deletes at the primary leave no trace, so the standby would keep their keys: \
     set txn.range-deletes = \"versions\" at all its stores, and run `raftyard ctl standby create ADDRESS --replace`";
@@ -50,6 +56,10 @@ pub(crate) struct Sets<'a> {
     pub(crate) watch: ByteWatch,
     /// The highest resolved ts so far, or the start of the watch.
     last_mark: Timestamp,
+    /// Whether the last set was a part. The standby is then inconsistent anyway, so the next parts can be small.
+    is_in_parts: bool,
+    /// Since when the watch has waited for a region or for the coordinator of the primary.
+    unanswered_since: Option<Instant>,
     /// For the prefix of each space, a range that encloses all its ownership records. A changed key whose record would
     /// lie outside that range has no lease, which saves a read for most keys.
     ownerships: BTreeMap<Bytes, KeyRange>,
@@ -78,25 +88,38 @@ impl<'a> Sets<'a> {
         let watch = client.watch(primary.id, KeyRange::all(), Start::After(after), options).await?;
         let (form, snapshot) = (Form::new(&client), client.snapshot(after));
         let ownerships = retry(|| form.ownerships(&snapshot)).await?;
-        Ok(Self { standby, primary, client, form, watch, last_mark: after, ownerships })
+        Ok(Self {
+            standby,
+            primary,
+            client,
+            form,
+            watch,
+            last_mark: after,
+            is_in_parts: false,
+            unanswered_since: None,
+            ownerships,
+        })
     }
 
     /// Collects the next set. The set ends at a resolved ts, once the previous set is written (`writer_is_free`) or
-    /// this one has `set_bytes`. Without a resolved ts it ends at `part_bytes`.
+    /// this one has `set_bytes`. Without a resolved ts it ends at `part_bytes`, and after a part at `set_bytes`.
     pub(crate) async fn next(&mut self, writer_is_free: impl Future<Output = ()>) -> Result<Set> {
         let options = &self.standby.options;
+        let part_bytes = if self.is_in_parts { options.part_bytes.min(options.set_bytes) } else { options.part_bytes };
         let mut is_free = pin!(writer_is_free.fuse());
         let mut folded = Folded::default();
         while match folded.mark {
             Some(_) => !is_free.is_terminated() && folded.bytes < options.set_bytes,
-            None => folded.bytes < options.part_bytes,
+            None => folded.bytes < part_bytes,
         } {
             let batch = match select(&mut is_free, pin!(self.watch.next())).await {
                 Either::Left(_) => continue,
                 Either::Right((batch, _)) => batch.expect("a watch ends only after an error")?,
             };
-            self.fold(&mut folded, batch)?;
+            self.check(&batch).await?;
+            self.fold(&mut folded, batch);
         }
+        self.is_in_parts = folded.mark.is_none();
         let at = match folded.mark {
             Some(mark) => mark,
             None => self.primary.client.timestamp().await?,
@@ -106,11 +129,27 @@ impl<'a> Sets<'a> {
         Ok(Set { writes: values.into_iter().collect(), at, is_whole: folded.mark.is_some() })
     }
 
-    fn fold(&mut self, folded: &mut Folded, batch: Batch) -> Result<()> {
+    /// Fails if the changes of a batch must not be copied, or if the primary has not answered for long.
+    async fn check(&mut self, batch: &Batch) -> Result<()> {
         if batch.misses_range_deletes {
-            return Err(Error::Broken(DESTROYS.to_owned()));
+            return Err(Error::unfit(StandbyFault::Other, DESTROYS));
+        }
+        for change in batch.changes.iter().filter(|change| change.key == KEY) {
+            check_role(self.standby, self.primary, change).await?;
         }
         batch.stall.iter().for_each(|stall| self.standby.tell(&format!("at the primary, {stall}")));
+        let Some(stall) = batch.stall.as_ref().filter(|stall| !matches!(stall, Stall::Lock { .. })) else {
+            self.unanswered_since = None;
+            return Ok(());
+        };
+        let now = self.client.host().now();
+        if now.since(*self.unanswered_since.get_or_insert(now)) >= PRIMARY_TIMEOUT {
+            return Err(Error::Unreachable(format!("at the primary, {stall}")));
+        }
+        Ok(())
+    }
+
+    fn fold(&mut self, folded: &mut Folded, batch: Batch) {
         // A stalled watch sends empty batches that repeat the last resolved ts. These are no progress.
         let mark = batch.resolved.filter(|mark| *mark > self.last_mark);
         if mark.is_some() || !batch.changes.is_empty() {
@@ -118,29 +157,11 @@ impl<'a> Sets<'a> {
             self.last_mark = mark.unwrap_or(self.last_mark);
         }
         for Change { key, value, commit, .. } in batch.changes {
-            if key == KEY {
-                self.check_role(value.as_deref().and_then(Record::decode))?;
-            }
             if !is_local(&key) {
                 folded.bytes += key.len() + value.as_ref().map_or(0, Bytes::len) + CHANGE_BYTES;
                 let value = value.map(|value| self.form.value(Versioned { key: key.clone(), value, commit }));
                 folded.values.insert(key, value);
             }
-        }
-        Ok(())
-    }
-
-    /// Fails if a replication record among the primary's changes shows that the primary now follows a third cluster.
-    ///
-    /// The primary's own replicator then writes that record before any data of the third cluster. So this check stops
-    /// us before we copy any of those data (M12). Two records are harmless: a switchover writes one that names this
-    /// cluster, and a restored backup of a standby has one that names the primary itself.
-    fn check_role(&self, record: Option<Record>) -> Result<()> {
-        match record.map(|record| record.primary.cluster) {
-            Some(third) if third != self.standby.own.id.0 && third != self.primary.id.0 => {
-                Err(Error::broken(&format!("the primary has become a standby of cluster {third}")))
-            }
-            _ => Ok(()),
         }
     }
 
@@ -172,4 +193,20 @@ impl<'a> Sets<'a> {
         }
         Ok(())
     }
+}
+
+/// Fails if a replication record among the primary's changes shows that the primary now follows a third cluster.
+///
+/// The primary's own replicator then writes that record before any data of the third cluster. So this check stops
+/// us before we copy any of those data (M12). The record of a switchover names this cluster, and is
+/// harmless.
+async fn check_role(standby: &Standby<'_>, primary: &Site, change: &Change) -> Result<()> {
+    let Some(record) = change.value.as_deref().and_then(Record::decode) else { return Ok(()) };
+    // A record that was committed in the primary's present time as a primary is a client's data. For example, the
+    // backup of a standby has a record, and a restore brings it back.
+    let role = primary.role().await?;
+    if !role.is_standby() && change.commit > role.epoch && !planted!("restored-record-stops-standby") {
+        return Ok(());
+    }
+    standby.check_not_taken(Some(&record))
 }

@@ -1,4 +1,4 @@
-//! The types that all standby commands share: the two clusters, the errors and the options.
+//! The types that all standby commands share: the two clusters, and the options.
 //!
 //! A *site* is one cluster, either the primary or the standby. The *replicator* copies the primary's changes to the
 //! standby. Its *checkpoint* is the primary's timestamp up to which the standby has all changes. A *hold* is a named
@@ -9,113 +9,10 @@ use std::time::Duration;
 use layer::BoxFuture;
 use parking_lot::Mutex;
 use txn::Client;
-use txn::watch::{Hold, Limits, Start, WatchError, WatchOptions};
-use types::{ClusterId, ClusterRole, ErrorKind, Instant, KeyRange, RequestError};
+use txn::watch::{Hold, Limits, Start, WatchOptions};
+use types::{ClusterId, ClusterRole, Instant, KeyRange, StandbyFault};
 
-/// The most tries of one read or write. Each try has the whole timeout of its client.
-const TRIES: usize = 5;
-
-/// Why a command has stopped.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Error {
-    /// The command cannot succeed until an operator acts. The text says what to do.
-    #[error("{0}")]
-    Refused(String),
-    /// The standby can no longer follow its primary from its checkpoint. The text says what the operator can do.
-    #[error("{0}")]
-    Broken(String),
-    /// Full disks have refused a write, which has had no effect. The text says what to do.
-    #[error("{0}")]
-    Full(String),
-    /// Another try may succeed.
-    #[error("{0}")]
-    Failed(String),
-}
-
-pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
-
-impl Error {
-    pub(crate) fn broken(cause: &str) -> Self {
-        Self::Broken(format!(
-            "{cause}: this standby may be the best copy that is left; keep it by `raftyard ctl standby failover`, \
-             or copy anew by `raftyard ctl standby create ADDRESS --replace`"
-        ))
-    }
-
-    pub(crate) fn hold_removed(name: &str) -> Self {
-        Self::Refused(format!(
-            "the hold {name:?} was removed at the primary, so this standby follows it no more: if the standby is still \
-             needed, run `raftyard ctl standby create ADDRESS`, with --replace if GC has passed its checkpoint, and \
-             start the replicator again"
-        ))
-    }
-}
-
-impl From<txn::Error> for Error {
-    fn from(error: txn::Error) -> Self {
-        if error.is_disk_full() {
-            return Self::Full(error.to_string());
-        }
-        let is_final = error.kind() == ErrorKind::Denied
-            || matches!(error, txn::Error::Request(RequestError::Invalid { .. } | RequestError::EntryTooLarge { .. }));
-        if is_final { Self::Refused(error.to_string()) } else { Self::Failed(error.to_string()) }
-    }
-}
-
-impl From<WatchError> for Error {
-    fn from(error: WatchError) -> Self {
-        match error {
-            WatchError::HistoryGone { .. } | WatchError::LateVersion { .. } => {
-                Self::broken("the primary no longer has the changes since the checkpoint")
-            }
-            WatchError::HoldRemoved { name } => Self::hold_removed(&name),
-            WatchError::Failed(error) => error.into(),
-            other => Self::Failed(other.to_string()),
-        }
-    }
-}
-
-/// Returns false for a write that full disks have refused, and passes all other errors on.
-pub(crate) fn is_taken(outcome: Result<()>) -> Result<bool> {
-    match outcome {
-        Err(Error::Full(_)) => Ok(false),
-        outcome => outcome.map(|()| true),
-    }
-}
-
-/// Repeats a request after a retryable error or an unknown outcome. A write may use this only if a delayed earlier try
-/// conflicts with the later one, so that the earlier try cannot take effect afterwards. A full disk ends the tries.
-pub(crate) async fn retry<T, F>(request: impl Fn() -> F) -> Result<T>
-where
-    F: Future<Output = Result<T, txn::Error>>,
-{
-    retry_until_full(request, txn::Error::is_disk_full).await
-}
-
-/// Like [`retry`]. `is_full` says which errors mean that the disks do not take the write.
-pub(crate) async fn retry_until_full<T, F>(request: impl Fn() -> F, is_full: impl Fn(&txn::Error) -> bool) -> Result<T>
-where
-    F: Future<Output = Result<T, txn::Error>>,
-{
-    let mut tries = 0;
-    let mut is_in_doubt = false;
-    loop {
-        let error = match Box::pin(request()).await {
-            Ok(answer) => return Ok(answer),
-            Err(error) => error,
-        };
-        tries += 1;
-        is_in_doubt |= error.is_undetermined();
-        if is_full(&error) {
-            // `Full` says that the write has had no effect, but an earlier try may have committed.
-            return Err(if is_in_doubt { Error::Failed(error.to_string()) } else { Error::Full(error.to_string()) });
-        }
-        let may_pass = error.is_retryable() || error.is_undetermined();
-        if !may_pass || tries == TRIES {
-            return Err(error.into());
-        }
-    }
-}
+use crate::error::Result;
 
 /// One of the two clusters: the primary or the standby.
 #[derive(Clone)]
@@ -149,13 +46,32 @@ impl Site {
     }
 }
 
+/// What the two clusters say about themselves, apart from their keys.
+#[derive(Clone, Debug, Default)]
+pub struct Survey {
+    /// The present addresses of the primary's servers, with commas between them.
+    pub servers: String,
+    /// Whether rights are on at the primary.
+    pub primary_has_rights: bool,
+    /// Whether rights are on at the standby.
+    pub standby_has_rights: bool,
+}
+
 /// The operations that need more than a transactional client. `raftyard ctl` and the simulator implement them.
 pub trait Outside: Sync {
-    /// Connects to the primary, and checks that the standby supports all features of the primary's cluster version.
+    /// Connects to the primary, and checks that the standby supports all features of the primary's cluster version. The
+    /// other calls use the connection that this call has made last.
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Site>>;
+
+    /// Asks both clusters about themselves.
+    fn survey<'a>(&'a self, primary: &'a Site) -> BoxFuture<'a, Result<Survey>>;
 
     /// Copies the users, roles and quotas of the primary to the standby (M14). Also repeats the check of `connect`.
     fn copy_policy<'a>(&'a self, primary: &'a Site) -> BoxFuture<'a, Result<()>>;
+
+    /// Tells the primary's coordinator why its standby is not fit to take over, or that it is fit (M20). Returns
+    /// whether the coordinator has stored that. It cannot without the standby's hold, or before its upgrade has ended.
+    fn report<'a>(&'a self, primary: &'a Site, standby: ClusterId, fault: Option<StandbyFault>) -> BoxFuture<'a, bool>;
 
     /// Shows the operator a message about progress or about a problem.
     fn tell(&self, text: &str);
@@ -170,16 +86,26 @@ pub struct Options {
     /// stops collecting at the next resolved ts.
     pub set_bytes: usize,
     /// The most bytes of changes that are collected without a resolved ts. The replicator then writes what it has, and
-    /// the standby is inconsistent until the rest has arrived (M13). This also bounds the changes that wait for a full
-    /// standby (M18).
+    /// the standby is inconsistent until the rest has arrived (M13).
     pub part_bytes: usize,
+    /// The most bytes of changes that wait for a full standby (M18).
+    pub backlog_bytes: usize,
+    /// Whether `create` and `switchover` go on although rights are on at the primary, and off at the standby.
+    pub without_rights: bool,
     /// The memory limits of the watch that reads the primary.
     pub watch: Limits,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        Self { hold: Hold::new("").ttl, set_bytes: 8 << 20, part_bytes: 256 << 20, watch: Limits::default() }
+        Self {
+            hold: Hold::new("").ttl,
+            set_bytes: 8 << 20,
+            part_bytes: 32 << 20,
+            backlog_bytes: 256 << 20,
+            without_rights: false,
+            watch: Limits::default(),
+        }
     }
 }
 

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use txn::Client;
 
+use crate::error::{Result, retry};
 use crate::owner::Write;
-use crate::site::{Result, retry};
 
 /// The most keys that one request reads at the standby, and the size of the answer that it aims at.
 const KEYS_AT_ONCE: usize = 64;

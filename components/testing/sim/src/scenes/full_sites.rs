@@ -143,7 +143,7 @@ pub(super) fn a_backlog_outgrows_the_memory(stage: &mut StagedCluster<'_>) -> Pl
         drop(sites.create_full_standby(60)?);
         let consistent_from = sites.consistent_from()?;
         let watch = Limits { batch_bytes: 500, catch_up_bytes: 2000 };
-        let options = Options { part_bytes: 8 << 10, watch, ..Options::default() };
+        let options = Options { part_bytes: 8 << 10, backlog_bytes: 8 << 10, watch, ..Options::default() };
         sites.put_keys(0, "new", 0..20)?;
         sites.delete_keys(0, "new", 0..20)?;
         let replicator = sites.replicate(1, options.clone());

@@ -9,9 +9,9 @@ use futures::channel::oneshot;
 use futures::future::ready;
 use layer::{BoxFuture, unless};
 use parking_lot::Mutex;
-use standby::{Error, Options, Outside, Site, Standby};
+use standby::{Error, Options, Outside, Site, Standby, Survey};
 use txn::{Client, Transaction};
-use types::{ClusterId, ClusterKind, KeyRange, Timestamp};
+use types::{ClusterId, ClusterKind, KeyRange, StandbyFault, Timestamp};
 
 use super::prepare_scene;
 use super::stage::{Played, StagedCluster, require};
@@ -25,7 +25,7 @@ const ACCOUNTS: [&str; 4] = ["a/0", "x/1", "a/2", "x/3"];
 /// The number of transfers.
 const COUNT: &str = "count";
 
-/// What the commands have beside their cluster. A site's address is its index.
+/// What the commands have beside their cluster. A site's address begins with its index.
 #[derive(Clone)]
 pub(super) struct Both {
     pub(super) sites: [Site; 2],
@@ -33,18 +33,51 @@ pub(super) struct Both {
     pub(super) told: Arc<Mutex<String>>,
     /// With TLS and a distance, this takes seconds.
     pub(super) connect_time: Duration,
+    pub(super) setup: Arc<Mutex<Setup>>,
+}
+
+/// Stands for the parts of both clusters that the simulator does not run. A script may change it at any time.
+#[derive(Default)]
+pub(super) struct Setup {
+    /// The address that the primary advertises, if that is not its index.
+    pub(super) servers: Option<String>,
+    /// The addresses at which no server answers.
+    pub(super) lost: Vec<String>,
+    /// Whether rights are on, by site.
+    pub(super) has_rights: [bool; 2],
+    pub(super) fails_policy: bool,
+    /// The fault that a replicator has reported last to the primary.
+    pub(super) reported: Option<StandbyFault>,
 }
 
 impl Outside for Both {
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Site, Error>> {
         Box::pin(async move {
             self.client(0).host().sleep(self.connect_time).await;
-            Ok(self.sites[usize::from(address == "1")].clone())
+            if self.setup.lock().lost.iter().any(|lost| lost == address) {
+                return Err(Error::Unreachable(format!("{address} cannot be reached")));
+            }
+            Ok(self.sites[usize::from(address.starts_with('1'))].clone())
         })
     }
 
+    fn survey<'a>(&'a self, primary: &'a Site) -> BoxFuture<'a, Result<Survey, Error>> {
+        let (setup, at) = (self.setup.lock(), usize::from(primary.id == self.sites[1].id));
+        Box::pin(ready(Ok(Survey {
+            servers: setup.servers.clone().unwrap_or_else(|| primary.address.clone()),
+            primary_has_rights: setup.has_rights[at],
+            standby_has_rights: setup.has_rights[1 - at],
+        })))
+    }
+
     fn copy_policy<'a>(&'a self, _: &'a Site) -> BoxFuture<'a, Result<(), Error>> {
-        Box::pin(ready(Ok(())))
+        let fails = self.setup.lock().fails_policy;
+        Box::pin(ready(if fails { Err(Error::Failed("the policy does not arrive".to_owned())) } else { Ok(()) }))
+    }
+
+    fn report<'a>(&'a self, _: &'a Site, _: ClusterId, fault: Option<StandbyFault>) -> BoxFuture<'a, bool> {
+        self.setup.lock().reported = fault;
+        Box::pin(ready(true))
     }
 
     fn tell(&self, text: &str) {
@@ -111,7 +144,7 @@ pub(super) fn with_opened_sites(
         let client = key_leases(&stages[at].client).client().clone();
         Site { client, id: ClusterId(at as u64 + 1), address: at.to_string() }
     });
-    let both = Both { sites, told: Arc::default(), connect_time: Duration::ZERO };
+    let both = Both { sites, told: Arc::default(), connect_time: Duration::ZERO, setup: Arc::default() };
     let mut sites = Sites { stages, both, bank: Arc::default() };
     script(&mut sites).map_err(|wrong| format!("{wrong}\nthe commands have told:\n{}", sites.both.told.lock()))?;
     let [_, second] = sites.stages;

@@ -54,7 +54,13 @@ pub(super) fn scaled_options() -> Options {
     let scaled = |bytes: usize| bytes / SCALE as usize;
     let watch =
         Limits { batch_bytes: scaled(usual.watch.batch_bytes), catch_up_bytes: scaled(usual.watch.catch_up_bytes) };
-    Options { set_bytes: scaled(usual.set_bytes), part_bytes: scaled(usual.part_bytes), watch, ..usual }
+    Options {
+        set_bytes: scaled(usual.set_bytes),
+        part_bytes: scaled(usual.part_bytes),
+        backlog_bytes: scaled(usual.backlog_bytes),
+        watch,
+        ..usual
+    }
 }
 
 /// Reads a key, and deletes it.
