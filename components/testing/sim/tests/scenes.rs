@@ -496,6 +496,26 @@ scenes! {
     a_replicator_outlives_a_failover: 0;
     // A leased key stays, a freed one goes, or a revision changes (M14). An etcd port serves stale keys (M10).
     leased_keys_change_clusters: 0;
+    // A watch or a read takes a revision of the old primary (M19).
+    a_client_stays_at_the_old_primary: 0;
+    // A fencing token falls at a failover (M17).
+    timestamps_jump_before_a_failover: 0;
+    // One lost server of the primary cuts the standby off (M11).
+    the_primary_gets_other_servers: 0;
+    // A replicator without a route keeps its spare waiting (M11).
+    a_replicator_loses_its_route: 0;
+    // Rights differ, or users are not copied, and nobody is told (M20).
+    both_sites_hear_of_a_fault: 0;
+    // A stopped replicator advises a second primary, or a remedy is refused (M20).
+    a_stopped_replicator_is_brought_back: 0;
+    // A restored replication record stops a standby (M12).
+    a_restore_brings_a_record_back: 0;
+    // A promoted standby serves half a restore, or forgets a reset (E9).
+    a_standby_takes_over_unfinished_work: 0;
+    // The reaper of a standby stays stuck (M10).
+    a_standby_has_an_outage: 0;
+    // Writes stop until the roles that gateways have cached expire (M9).
+    a_switchover_waits_for_no_gateway: 0;
     // A full standby takes a set that grows, loses its hold, or never takes the later deletes (M18).
     a_full_standby_folds_its_backlog: 0;
     // A backlog that is larger than the memory tears a full standby, or stops it (M18).

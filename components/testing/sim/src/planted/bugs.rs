@@ -783,4 +783,25 @@ bugs! {
     a_promotion_that_keeps_its_history: "promotion-keeps-history", "M16", Calm in a_replicator_outlives_a_failover,
         "A cursor of the old primary resumes at the new one.",
         &[("scene", "cursor of the old primary must fail")];
+    a_foreign_cursor_that_resumes: "foreign-cursor-resumes", "M19", Calm in a_client_stays_at_the_old_primary,
+        "A watch resumes at a recent revision of the old primary.",
+        &[("scene", "must be compacted")];
+    timestamps_that_ignore_their_band: "timestamps-ignore-band", "M19", Calm in a_client_stays_at_the_old_primary,
+        "A new primary counts from 1, as the old one does.",
+        &[("scene", "must resume")];
+    only_the_typed_address: "only-typed-address", "M11", Calm in the_primary_gets_other_servers,
+        "The replicator asks only the server that `create` was given.",
+        &[("scene", "a catch-up must end")];
+    a_cut_off_replicator_that_stays: "cut-off-replicator-stays", "M11", Calm in a_replicator_loses_its_route,
+        "A replicator that reaches no store of the primary takes the epoch again at once.",
+        &[("scene", "a catch-up must end")];
+    a_restored_record_that_stops_a_standby: "restored-record-stops-standby", "M12", Calm in a_restore_brings_a_record_back,
+        "Each replication record among the changes counts as a change of the primary's role.",
+        &[("scene", "a catch-up")];
+    a_promotion_that_serves_half_a_restore: "promotion-serves-half-a-restore", "E9", Calm in a_standby_takes_over_unfinished_work,
+        "A gateway looks for an unfinished restore only when it starts.",
+        &[("scene", "must not be served")];
+    a_standbys_reaper_that_stays_stuck: "standby-reaper-stays-stuck", "M10", Calm in a_standby_has_an_outage,
+        "The reaper of a standby keeps the slot that it has assumed during an outage.",
+        &[("scene", "must be healthy")];
 }

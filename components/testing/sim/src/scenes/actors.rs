@@ -148,6 +148,10 @@ impl Oracle for Tap {
     fn barrier(&self, name: Bytes, at: Timestamp, ttl: Duration) -> Reply<()> {
         self.oracle.barrier(name, at, ttl)
     }
+
+    fn birth(&self) -> Reply<Timestamp> {
+        self.oracle.birth()
+    }
 }
 
 impl StagedCluster<'_> {

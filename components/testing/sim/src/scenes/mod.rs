@@ -19,6 +19,7 @@ pub mod costs;
 mod counts;
 mod discovery;
 mod expiry;
+mod failovers;
 mod faults;
 mod feeds;
 mod followers;
@@ -287,6 +288,16 @@ pub const SCENES: &[Scene] = &[
     scene!(standbys::a_replicator_dies_in_a_window),
     scene!(standbys::a_replicator_outlives_a_failover),
     scene!(standbys::leased_keys_change_clusters),
+    scene!(failovers::a_client_stays_at_the_old_primary),
+    scene!(failovers::timestamps_jump_before_a_failover),
+    scene!(failovers::the_primary_gets_other_servers),
+    scene!(failovers::a_replicator_loses_its_route),
+    scene!(failovers::both_sites_hear_of_a_fault),
+    scene!(failovers::a_stopped_replicator_is_brought_back),
+    scene!(failovers::a_restore_brings_a_record_back),
+    scene!(failovers::a_standby_takes_over_unfinished_work),
+    scene!(failovers::a_standby_has_an_outage),
+    scene!(failovers::a_switchover_waits_for_no_gateway),
     scene!(space::deletes_meet_full_disks scaled),
     scene!(space::deletes_meet_a_smaller_follower scaled),
     scene!(space::deletes_go_on_under_a_hold scaled),

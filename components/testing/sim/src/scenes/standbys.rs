@@ -63,18 +63,24 @@ impl Sites<'_> {
         self.pass(4 * MOMENT).map(|()| whole)
     }
 
-    pub(super) fn start_front(&mut self, site: usize) -> Front {
+    pub(super) fn start_front(&self, site: usize) -> Front {
+        self.start_front_on(site, &self.stages[site].client)
+    }
+
+    pub(super) fn start_front_on(&self, site: usize, client: &Client) -> Front {
         let config = Config {
             cluster: self.both.sites[site].id,
             store: StoreId(1),
             max_request_bytes: 1 << 20,
             max_txn_operations: 8,
+            max_watchers: 8,
+            ring_bytes: 1 << 20,
             history_period: 60 * SECOND,
             level: Arc::new(level::NEWEST.into()),
             checks_role: true,
             ..Config::default()
         };
-        start_front(&self.stages[site].client, config)
+        start_front(client, config)
     }
 }
 
@@ -88,7 +94,7 @@ pub(super) fn roles_switch_under_kills(stage: &mut StagedCluster<'_>) -> Played 
             sites.both.told.lock().clear();
             let killed = sites.start(|both| async move { drop(both.at(site).switchover().await) });
             sites.until("the step must begin", |sites| sites.both.told.lock().contains(&format!("step {step}")))?;
-            let longest = if step < 3 { 2_200_000 } else { 150_000 };
+            let longest = if step == 1 { 2_200_000 } else { 150_000 };
             let delay = sites.stages[0].simulation.world.dice.micros(0, longest);
             sites.pass(delay)?;
             drop(killed);
