@@ -19,6 +19,7 @@ mod drills;
 mod embedding;
 mod etcd;
 mod expiry;
+mod failover;
 mod failpoints;
 mod faults;
 mod flipped_bits;

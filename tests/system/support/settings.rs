@@ -69,6 +69,12 @@ pub fn release_with_bench() -> Option<PathBuf> {
     release_if(fits, "version 0.4 or newer")
 }
 
+/// The released program, if it is newer than version 0.4.
+pub fn release_with_standby() -> Option<PathBuf> {
+    let fits = |program: &Path| !["0.1", "0.2", "0.3", "0.4"].iter().any(|old| is_of_version(program, old));
+    release_if(fits, "version 0.5 or newer")
+}
+
 fn release_if(fits: fn(&Path) -> bool, wanted: &str) -> Option<PathBuf> {
     let program = released()?;
     if !fits(&program) {
