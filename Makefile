@@ -144,7 +144,7 @@ balance: setup ## watch clusters of real processes balance themselves with defau
 	@command -v go >/dev/null || { echo 'make balance takes its load from client-go: install Go 1.19 or newer'; exit 1; }
 	@$(call long_tests,system::balance::,BALANCE_IN_FULL=1)
 
-kubernetes: setup ## run kube-apiserver on the etcd port under faults and through an upgrade, its storage tests, and kubeadm; ARGS=kubernetes::PART for apiservers, deployment, storage or kubeadm
+kubernetes: setup ## run kube-apiserver on the etcd port under faults, through an upgrade and between two sites, its storage tests, and kubeadm; ARGS=kubernetes::PART for apiservers, deployment, sites, storage or kubeadm
 	@command -v go >/dev/null || { echo 'make kubernetes builds the tests of Kubernetes: install Go 1.26 or newer'; exit 1; }
 	@programs=$$(scripts/kubernetes); released=$(if $(findstring deployment,$(or $(filter-out --%,$(ARGS)),deployment)),$${RAFTYARD_RELEASED:-$$(scripts/released $(LAST_RELEASE) $(FEATURES))}); \
 	$(call long_tests,system::etcd::kubernetes::,KUBERNETES_BIN="$$programs" RAFTYARD_RELEASED="$$released")

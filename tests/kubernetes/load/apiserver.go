@@ -15,7 +15,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"syscall"
 )
 
@@ -26,7 +25,9 @@ type apiserver struct {
 	client               http.Client
 }
 
-func startApiservers(program, dir string, addresses, etcd []string) []*apiserver {
+// startApiservers starts an apiserver with a watch cache, and one without. storage gives the flags for the etcd ports
+// of each.
+func startApiservers(program, dir string, addresses []string, storage func(index int) []string) []*apiserver {
 	token := rand.Text()
 	tokens := filepath.Join(dir, "tokens.csv")
 	check(os.WriteFile(tokens, []byte(token+",admin,admin,system:masters\n"), 0o600))
@@ -40,11 +41,10 @@ func startApiservers(program, dir string, addresses, etcd []string) []*apiserver
 	for at, api := range apiservers {
 		api.address = addresses[at]
 		api.token = token
-		api.start(program, filepath.Join(dir, api.name),
-			"--etcd-servers=http://"+strings.Join(etcd, ",http://"), "--etcd-compaction-interval=5s", "--event-ttl=5s",
+		api.start(program, filepath.Join(dir, api.name), append(storage(at), "--event-ttl=5s",
 			"--token-auth-file="+tokens, "--anonymous-auth=false", "--authorization-mode=RBAC",
 			"--service-account-key-file="+keyFile, "--service-account-signing-key-file="+keyFile,
-			"--service-account-issuer=https://issuer.invalid", "--service-cluster-ip-range=10.0.0.0/24")
+			"--service-account-issuer=https://issuer.invalid", "--service-cluster-ip-range=10.0.0.0/24")...)
 	}
 	return apiservers
 }

@@ -1,8 +1,10 @@
 // Load runs two kube-apiservers on a cluster, and judges their answers while each server of the cluster is killed in
 // turn. One apiserver has its watch cache. The other one has none, so each of its pages and watches reaches the etcd
-// port. With -manager, it scales a Deployment through an upgrade of the servers instead.
+// port. With -manager, it scales a Deployment through an upgrade of the servers instead. With -standby too, it scales
+// the Deployment through a switchover and a failover between two sites.
 //
-// The harness in tests/system/support/foreign.rs kills and restarts the servers.
+// The harness in tests/system/support/foreign.rs kills and restarts the servers. The one in
+// tests/system/etcd/kubernetes/sites.rs changes the roles of the sites.
 package main
 
 import (
@@ -29,14 +31,28 @@ var answers = bufio.NewReader(os.Stdin)
 
 func main() {
 	program := flag.String("program", "", "the path of kube-apiserver")
-	manager := flag.String("manager", "", "the path of kube-controller-manager, for the upgrade")
+	manager := flag.String("manager", "", "the path of kube-controller-manager, for the Deployment")
 	dir := flag.String("dir", "", "an empty directory for keys and logs")
 	listen := flag.String("listen", "", "two free addresses on the loopback interface")
 	etcd := flag.String("etcd", "", "the etcd ports")
 	servers := flag.String("servers", "", "the servers, as the harness names them")
+	standby := flag.String("standby", "", "the etcd ports of a standby")
+	certs := flag.String("certs", "", "with -standby, a directory with client.pem, client-key.pem and the authorities in sites.pem")
 	flag.Parse()
 
-	apiservers := startApiservers(*program, *dir, strings.Split(*listen, ","), strings.Split(*etcd, ","))
+	addresses, ports := strings.Split(*listen, ","), strings.Split(*etcd, ",")
+	if *standby != "" {
+		east, west := site{"east", ports}, site{"west", strings.Split(*standby, ",")}
+		movers := startMovers(*program, *dir, *certs, addresses, east)
+		startManager(*manager, *dir, movers.cached.apiserver)
+		createDeployment(movers.cached.apiserver)
+		movers.switchOver(west)
+		movers.failOver(west, east)
+		return
+	}
+	apiservers := startApiservers(*program, *dir, addresses, func(int) []string {
+		return []string{"--etcd-servers=http://" + strings.Join(ports, ",http://"), "--etcd-compaction-interval=5s"}
+	})
 	if *manager != "" {
 		// The manager depends on the watch cache. The Pods are counted at the apiserver that has none.
 		startManager(*manager, *dir, apiservers[0])

@@ -25,6 +25,7 @@ use super::network::Network;
 use super::plan::{Abilities, Party};
 use super::sockets::{has_socket, inode};
 use crate::support::process::Process;
+use crate::support::program::Program;
 
 /// How late each piece of a slow party comes. It sends this many pieces of [`PIECE_BYTES`] in a second at most.
 const DELAY: Duration = Duration::from_millis(80);
@@ -55,8 +56,8 @@ impl Condition {
     }
 }
 
-/// The ids of the running processes; zero before the first start.
-type ProcessIds = Arc<Mutex<BTreeMap<Party, Arc<AtomicU32>>>>;
+/// The ids of the running processes; zero before the first start. A party with several processes is a whole site.
+type ProcessIds = Arc<Mutex<Vec<(Party, Arc<AtomicU32>)>>>;
 
 /// The proxies of a cluster. They end with the runtime.
 #[derive(Default)]
@@ -85,8 +86,17 @@ impl Proxies {
             round_trip: self.round_trip,
         };
         tokio::spawn(proxy.serve(TcpListener::from_std(listener).unwrap()));
-        self.processes.lock().unwrap().insert(party, process);
+        self.processes.lock().unwrap().push((party, process));
         outside
+    }
+
+    /// Starts a program whose connections count as those of a party.
+    pub fn start_at(&self, party: Party, start: impl FnOnce() -> Program) -> Program {
+        // The lock keeps a proxy from judging the program's first connection before the program's id is known.
+        let mut processes = self.processes.lock().unwrap();
+        let program = start();
+        processes.push((party, Arc::new(program.id().cast_unsigned().into())));
+        program
     }
 }
 
@@ -210,7 +220,7 @@ impl Proxy {
 
     /// Whose the other end of a connection is.
     fn owner(&self, caller: &TcpStream) -> Party {
-        let processes: Vec<_> = self.processes.lock().unwrap().clone().into_iter().collect();
+        let processes = self.processes.lock().unwrap().clone();
         let (Ok(theirs), Ok(ours)) = (caller.peer_addr(), caller.local_addr()) else { return Party::Clients };
         let Some(inode) = inode(theirs, ours) else { return Party::Clients };
         let owns = |id: &AtomicU32| has_socket(id.load(Ordering::Relaxed), inode);
@@ -306,7 +316,7 @@ mod tests {
         run(async {
             let (dir, mut proxies) = (tempfile::tempdir().unwrap(), Proxies::far(DELAY));
             // The test is another store now.
-            proxies.processes.lock().unwrap().insert(Party::Store(1), Arc::new(std::process::id().into()));
+            proxies.processes.lock().unwrap().push((Party::Store(1), Arc::new(std::process::id().into())));
             let mut socket = echo(&mut proxies, &dir).await;
             let began = Instant::now();
             assert_eq!(round_trip(&mut socket).await.unwrap(), *b"ping");

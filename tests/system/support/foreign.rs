@@ -53,16 +53,24 @@ pub fn secure(program: &mut Command, files: &CertificateFiles) {
 /// # Panics
 /// When the program says that something was wrong, or a process of the cluster panicked.
 pub async fn check(program: Command, cluster: &mut Cluster) {
+    obey(program, async |request| serve(cluster, request).await).await;
+    cluster.assert_no_panic();
+}
+
+/// Runs a program until it ends, and passes its requests to `serve`.
+///
+/// # Panics
+/// When the program says that something was wrong.
+pub async fn obey(program: Command, mut serve: impl AsyncFnMut(&str)) {
     let mut run = Run::start(program);
     while let Some(line) = run.next_line().await {
         println!("{line}");
         if let Some(request) = line.strip_prefix("harness: ") {
-            serve(cluster, request).await;
+            serve(request).await;
             run.answer("done");
         }
     }
     run.assert_success();
-    cluster.assert_no_panic();
 }
 
 /// Runs a program that leaves the cluster to the test, and does `disturb` under the program's load.

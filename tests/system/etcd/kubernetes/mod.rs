@@ -1,5 +1,7 @@
-//! Kubernetes on the port: real apiservers under faults and through an upgrade, kubeadm's preflight, and the tests of
-//! the apiserver's storage. The Go code is in `tests/kubernetes`.
+//! Kubernetes on the port: real apiservers under faults, through an upgrade and between two sites, kubeadm's preflight,
+//! and the tests of the apiserver's storage. The Go code is in `tests/kubernetes`.
+
+mod sites;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -114,7 +116,7 @@ async fn preflight(shape: ClusterShape) -> String {
     let endpoints = Vec::from_iter(fronts.addresses.iter().map(|address| format!("http://{address}")));
     let dir = TempDir::new().unwrap();
     let config = dir.path().join("kubeadm.yaml");
-    let text = include_str!("../../kubernetes/kubeadm.yaml")
+    let text = include_str!("../../../kubernetes/kubeadm.yaml")
         .replace("$PORT", free_address().rsplit_once(':').unwrap().1)
         .replace("$VERSION", &version("kubeadm", &["version", "--output=short"]))
         .replace("$ENDPOINTS", &format!("{endpoints:?}"))
