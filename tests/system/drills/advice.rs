@@ -1,25 +1,31 @@
-//! What the product tells the operator: the problems of `ctl --json health`, and the last lines of failed servers.
+//! What the product tells the operator: the problems of `ctl --json health`, and the last lines of failed processes.
 //!
 //! The types here are the drills' own. So a change of the JSON fails a drill, as it would fail an operator's script.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use futures::future::join_all;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::site::Site;
+use super::words::Side;
+use super::world::World;
 
 /// With fast clocks each disk seems slow.
 const IGNORED: [&str; 2] = ["store-slow", "stores-overloaded"];
 
-/// In a server's last line, the remedies follow these words.
+/// In the last line of a process, the remedies follow these words.
 const REMEDIES: &str = " remedies=";
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(tag = "do", rename_all = "kebab-case")]
 pub enum Act {
     Run { args: Vec<String> },
+    RunAt { cluster: u64, args: Vec<String> },
+    StartReplicator,
+    RepairSiteLink,
     Start { store: Option<u64> },
     Stop { store: Option<u64> },
     ReplaceDisk { store: Option<u64> },
@@ -33,8 +39,11 @@ pub enum Act {
 }
 
 impl Act {
-    pub const NAMES: [&str; 11] = [
+    pub const NAMES: [&str; 14] = [
         "run",
+        "run-at",
+        "start-replicator",
+        "repair-site-link",
         "start",
         "stop",
         "replace-disk",
@@ -50,6 +59,9 @@ impl Act {
     pub fn name(&self) -> &'static str {
         match self {
             Self::Run { .. } => "run",
+            Self::RunAt { .. } => "run-at",
+            Self::StartReplicator => "start-replicator",
+            Self::RepairSiteLink => "repair-site-link",
             Self::Start { .. } => "start",
             Self::Stop { .. } => "stop",
             Self::ReplaceDisk { .. } => "replace-disk",
@@ -61,6 +73,12 @@ impl Act {
             Self::Wait { .. } => "wait",
             Self::Inspect { .. } => "inspect",
         }
+    }
+
+    /// The arguments of `ctl`. An act that is no command has none.
+    pub fn words(&self) -> Vec<&str> {
+        let (Self::Run { args } | Self::RunAt { args, .. }) = self else { return Vec::new() };
+        args.iter().map(String::as_str).collect()
     }
 }
 
@@ -80,60 +98,104 @@ pub struct Remedy {
     pub condition: Option<Condition>,
 }
 
-#[derive(Clone, Debug, Deserialize)]
+/// Who tells of a problem.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Source {
+    Health,
+    /// The last line of the server at this place.
+    Server(usize),
+    /// The last line of the service with this name.
+    Service(String),
+}
+
+#[derive(Clone, Debug)]
 pub struct Problem {
+    pub side: Side,
+    pub source: Source,
     pub kind: String,
     pub text: String,
     pub store_ids: Vec<u64>,
+    pub remedies: Vec<Remedy>,
+}
+
+/// A problem in the JSON of health.
+#[derive(Deserialize)]
+struct Entry {
+    kind: String,
+    grave: bool,
+    text: String,
+    store_ids: Vec<u64>,
     /// The program of an earlier release names none.
     #[serde(default)]
-    pub remedies: Vec<Remedy>,
-    /// For the last line of a server: the place of its machine.
-    #[serde(skip)]
-    pub place: Option<usize>,
+    remedies: Vec<Remedy>,
 }
 
 impl Problem {
-    /// The kind of a server's last line.
-    pub const EXIT: &str = "exit";
+    /// The problem in the last line of a process, if that line has remedies.
+    fn of_exit(side: Side, source: Source, store: Option<u64>, line: &str) -> Option<Self> {
+        let (kind, text, store_ids) = ("exit".to_owned(), line.to_owned(), Vec::from_iter(store));
+        Some(Self { side, source, kind, text, store_ids, remedies: remedies_in(line)? })
+    }
 
     pub fn is_about_quota(&self) -> bool {
         self.kind.starts_with("quota-")
     }
 
+    /// For the last line of a server: the place of its machine.
+    pub fn place(&self) -> Option<usize> {
+        if let Source::Server(place) = self.source { Some(place) } else { None }
+    }
+
     /// What stays the same while the problem lasts.
     pub fn identity(&self) -> String {
-        let machine = self.place.map(|place| format!(" of machine-{}", place + 1)).unwrap_or_default();
-        format!("{}{machine} {:?}", self.kind, self.store_ids)
+        let source = match &self.source {
+            Source::Health => format!("in the {}", self.side.word()),
+            Source::Server(place) => format!("of {}-{}", self.side.word(), place + 1),
+            Source::Service(name) => format!("of {name}"),
+        };
+        format!("{} {source} {:?}", self.kind, self.store_ids)
     }
 }
 
-/// The remedies in a server's last line.
+/// The remedies in the last line of a process.
 pub fn remedies_in(line: &str) -> Option<Vec<Remedy>> {
     let (_, json) = line.rsplit_once(REMEDIES)?;
     Some(serde_json::from_str(json).unwrap_or_else(|error| panic!("{error}: {line}")))
 }
 
-/// All problems, the most severe first. A server's last line comes first, because it names the cause.
-pub async fn read(site: &Site) -> Vec<Problem> {
-    let exit = |(place, line): (usize, Option<&String>)| {
-        let store_ids = Vec::from_iter(site.machines[place].store);
-        let (text, remedies) = (line?.clone(), remedies_in(line?)?);
-        Some(Problem { kind: Problem::EXIT.to_owned(), text, store_ids, remedies, place: Some(place) })
-    };
-    let in_use = site.machines.iter().enumerate().filter(|(_, machine)| machine.is_in_use());
-    let mut problems =
-        Vec::from_iter(in_use.map(|(place, machine)| (place, machine.last_line.as_ref())).filter_map(exit));
-    problems.extend(health(site).await.into_iter().filter(|problem| !IGNORED.contains(&problem.kind.as_str())));
+/// The JSON in the output of a command.
+pub fn answer_in(said: &str) -> Value {
+    // Standard error may have lines too, before the JSON or within it.
+    let json = Vec::from_iter(said.lines().filter(|line| line.starts_with(['{', '}', ' ']))).join("\n");
+    serde_json::Deserializer::from_str(&json).into_iter().map_while(Result::ok).next().unwrap_or_default()
+}
+
+/// The problems of all sites, the most severe first. Last lines come first, because they name the cause.
+pub async fn read(world: &World) -> Vec<Problem> {
+    let mut problems = Vec::from_iter(world.present().flat_map(exits));
+    let healths = join_all(world.present().map(async |site| (site.side, health(site).await))).await;
+    let mut entries =
+        Vec::from_iter(healths.into_iter().flat_map(|(side, all)| all.into_iter().map(move |it| (side, it))));
+    entries.retain(|(_, entry)| !IGNORED.contains(&entry.kind.as_str()));
+    entries.sort_by_key(|(side, entry)| (!entry.grave, *side != world.primary));
+    for (side, Entry { kind, text, store_ids, remedies, .. }) in entries {
+        problems.push(Problem { side, source: Source::Health, kind, text, store_ids, remedies });
+    }
     problems
 }
 
-async fn health(site: &Site) -> Vec<Problem> {
+fn exits(site: &Site) -> impl Iterator<Item = Problem> {
+    let in_use = site.machines.iter().enumerate().filter(|(_, machine)| machine.is_in_use());
+    let of_servers = in_use.filter_map(|(place, machine)| {
+        Problem::of_exit(site.side, Source::Server(place), machine.store, machine.last_line.as_ref()?)
+    });
+    let of_services = site.services.iter().filter_map(|service| {
+        Problem::of_exit(site.side, Source::Service(service.name.clone()), None, service.last_line.as_ref()?)
+    });
+    of_servers.chain(of_services)
+}
+
+async fn health(site: &Site) -> Vec<Entry> {
     let said = site.ctl(&["--json", "health"]).await.unwrap_or_else(|said| said);
-    // Standard error may have a line too, before the JSON or within it.
-    let json = Vec::from_iter(said.lines().filter(|line| line.starts_with(['{', '}', ' ']))).join("\n");
-    let mut answers = serde_json::Deserializer::from_str(&json).into_iter::<Value>().map_while(Result::ok);
-    let problems = answers.find_map(|mut answer| answer.get_mut("problems").map(Value::take));
-    let problems = problems.unwrap_or_else(|| panic!("health has named no problems: {said}"));
-    serde_json::from_value(problems).unwrap_or_else(|error| panic!("{error}: {said}"))
+    serde_json::from_value(answer_in(&said)["problems"].take()).unwrap_or_else(|error| panic!("{error}: {said}"))
 }

@@ -8,8 +8,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use types::Timestamp;
 
 use super::clock::Clock;
+use super::equipment::Equipment;
 use super::http::Http;
 use super::plan::Plan;
 use super::site::Site;
@@ -45,23 +47,32 @@ const JUNK_DIGITS: usize = 12;
 /// The operator begins with the 16 prefixes of so many digits. Each has about a thousand keys.
 const FIRST_PART_DIGITS: usize = 4;
 
+/// An acknowledged put.
+#[derive(Clone)]
+struct Receipt {
+    key: String,
+    revision: i64,
+    /// The time of the answer.
+    at: Duration,
+}
+
 #[derive(Default)]
 struct Ledger {
+    /// The etcd ports of the primary's first servers. The application knows no others.
+    ports: Vec<String>,
     receipts_begun: u64,
-    /// The keys of the acknowledged receipts, with the time of the answer.
-    receipts: Vec<(String, Duration)>,
+    receipts: Vec<Receipt>,
     /// An accepted recovery may have lost what was acknowledged between these times.
     forgiven: Option<(Duration, Duration)>,
     /// The prefixes under which junk may exist.
     junk: BTreeSet<String>,
+    has_flooded: bool,
 }
 
 #[derive(Clone)]
 pub struct Clients {
     http: Http,
     clock: Clock,
-    /// The etcd ports of the first servers. The application knows no others.
-    ports: Vec<String>,
     documents: u64,
     ledger: Arc<Mutex<Ledger>>,
     pub tenant: Option<Tenant>,
@@ -81,20 +92,36 @@ fn pairs(answer: &Value) -> &[Value] {
     answer["kvs"].as_array().map_or(&[], Vec::as_slice)
 }
 
+/// A revision has the milliseconds since 2020, and 12 bits of the timestamp's logical part (E2).
+fn revision_at(timestamp: Timestamp) -> i64 {
+    const START_MS: u64 = 1_577_836_800_000;
+    ((timestamp.physical_ms() - START_MS) << 12 | u64::from(timestamp.logical().min(0xfff))) as i64
+}
+
+fn all_junk() -> BTreeSet<String> {
+    (0..1 << FIRST_PART_DIGITS).map(|part| format!("junk/{part:0FIRST_PART_DIGITS$b}")).collect()
+}
+
 impl Clients {
-    pub fn new(site: &Site, plan: &Plan) -> Self {
+    pub fn new(equipment: &Equipment, plan: &Plan) -> Self {
         Self {
-            http: site.http.clone(),
-            clock: site.clock,
-            ports: site.in_use().map(|machine| machine.etcd_address.clone()).collect(),
+            http: equipment.http(),
+            clock: equipment.clock,
             documents: if plan.has(Feature::Young) { FEW_DOCUMENTS } else { DOCUMENTS },
             ledger: Arc::default(),
             tenant: Tenant::of(plan),
         }
     }
 
-    fn port(&self, turn: u64) -> &str {
-        &self.ports[turn as usize % self.ports.len()]
+    /// The application uses this site from now on.
+    pub fn move_to(&self, site: &Site) {
+        let first_servers = &site.machines[..site.zones.len()];
+        self.ledger.lock().unwrap().ports = first_servers.iter().map(|machine| machine.etcd_address.clone()).collect();
+    }
+
+    fn port(&self, turn: u64) -> String {
+        let ports = &self.ledger.lock().unwrap().ports;
+        ports[turn as usize % ports.len()].clone()
     }
 
     pub async fn write_documents(&self) {
@@ -102,7 +129,7 @@ impl Clients {
             for numbers in Vec::from_iter(0..self.documents).chunks(DOCUMENTS_PER_TXN) {
                 let body = txn(numbers.iter().map(|number| document(region, *number)));
                 until("the documents", async || {
-                    self.http.post_patiently(self.port(0), "/v3/kv/txn", body.clone()).await
+                    self.http.post_patiently(&self.port(0), "/v3/kv/txn", body.clone()).await
                 })
                 .await;
             }
@@ -118,16 +145,17 @@ impl Clients {
     pub async fn work(self) {
         let write = async {
             for turn in 0.. {
-                let (clients, region) = (self.clone(), (turn / self.ports.len() as u64) as usize % PREFIXES.len());
+                let round = turn as usize / self.ledger.lock().unwrap().ports.len();
+                let (clients, region) = (self.clone(), round % PREFIXES.len());
                 // A port that does not answer keeps no other port waiting.
-                tokio::spawn(async move { clients.write_receipt(clients.port(turn), region).await });
+                tokio::spawn(async move { clients.write_receipt(&clients.port(turn), region).await });
                 self.clock.sleep(RECEIPT_PAUSE).await;
             }
         };
         let compact = async {
             for turn in 0.. {
                 self.clock.sleep(COMPACTION_PAUSE).await;
-                let port = self.port(turn);
+                let port = &self.port(turn);
                 if let Ok(answer) = self.http.post(port, "/v3/kv/range", with_prefix("none/").to_string()).await {
                     let request = json!({ "revision": revision(&answer).to_string() });
                     // The next turn tries again.
@@ -144,8 +172,9 @@ impl Clients {
             ledger.receipts_begun += 1;
             format!("{}receipt/{}", PREFIXES[region], ledger.receipts_begun)
         };
-        self.http.post(port, "/v3/kv/put", json!({ "key": base64(&key), "value": base64(&key) }).to_string()).await?;
-        self.ledger.lock().unwrap().receipts.push((key, self.clock.now()));
+        let request = json!({ "key": base64(&key), "value": base64(&key) });
+        let revision = revision(&self.http.post(port, "/v3/kv/put", request.to_string()).await?);
+        self.ledger.lock().unwrap().receipts.push(Receipt { key, revision, at: self.clock.now() });
         Ok(())
     }
 
@@ -167,6 +196,15 @@ impl Clients {
         *forgiven = Some((forgiven.map_or(since, |(earlier, _)| earlier.min(since)), self.clock.now()));
     }
 
+    /// Allows the loss of the writes after the checkpoint of a failover. So deleted junk may be back.
+    pub fn forgive_after(&self, checkpoint: Timestamp) {
+        let ledger = &mut *self.ledger.lock().unwrap();
+        ledger.receipts.retain(|receipt| receipt.revision <= revision_at(checkpoint));
+        if ledger.has_flooded {
+            ledger.junk = all_junk();
+        }
+    }
+
     fn is_forgiven(&self, acknowledged: Duration) -> bool {
         self.ledger.lock().unwrap().forgiven.is_some_and(|(from, to)| (from..=to).contains(&acknowledged))
     }
@@ -186,17 +224,20 @@ impl Clients {
             let intact = pairs(&answer).iter().filter(|pair| pair["key"] == pair["value"]);
             found.extend(intact.map(|pair| pair["key"].as_str().unwrap().to_owned()));
         }
-        let lost = receipts.iter().filter(|(key, at)| !found.contains(&base64(key)) && !self.is_forgiven(*at));
+        let lost =
+            receipts.iter().filter(|Receipt { key, at, .. }| !found.contains(&base64(key)) && !self.is_forgiven(*at));
         match Vec::from_iter(lost).as_slice() {
             [] => Ok(()),
-            lost @ [(key, at), ..] => Err(format!("{} receipts are lost, the first is {key} of {at:.0?}", lost.len())),
+            lost @ [Receipt { key, at, .. }, ..] => {
+                Err(format!("{} receipts are lost, the first is {key} of {at:.0?}", lost.len()))
+            }
         }
     }
 
     /// Writes junk until the cluster keeps refusing it.
     pub async fn flood(&self) {
-        self.ledger.lock().unwrap().junk =
-            (0..1 << FIRST_PART_DIGITS).map(|part| format!("junk/{part:0FIRST_PART_DIGITS$b}")).collect();
+        self.ledger.lock().unwrap().junk = all_junk();
+        self.ledger.lock().unwrap().has_flooded = true;
         let (mut turn, mut refusals) = (0, 0);
         while refusals < JUNK_REFUSALS {
             let pair = |number: u64| {
@@ -207,7 +248,7 @@ impl Clients {
             };
             let body = txn((turn * JUNK_PER_TXN..(turn + 1) * JUNK_PER_TXN).map(pair));
             turn += 1;
-            if self.http.post(self.port(turn), "/v3/kv/txn", body).await.is_ok() {
+            if self.http.post(&self.port(turn), "/v3/kv/txn", body).await.is_ok() {
                 refusals = 0;
             } else {
                 refusals += 1;

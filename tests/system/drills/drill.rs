@@ -1,24 +1,26 @@
 //! One drill from its beginning to its verdict.
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use types::seed::Rng;
 
-use super::advice::{self, Problem};
-use super::clients::{Clients, PREFIXES};
+use super::acts::Actor;
+use super::advice::{self, Act, Problem, Source};
+use super::audit;
+use super::clients::Clients;
 use super::clock::Clock;
 use super::equipment::Equipment;
 use super::faults::Striker;
-use super::judge::{Failure, Judge, Oracle};
+use super::features::{self, DOWN_TIME};
+use super::judge::{Failure, Judge};
 use super::network::Network;
-use super::operator::{self, Operator};
-use super::plan::Plan;
-use super::probe::{Probe, Sight};
-use super::site::{DOWN_TIME, Site};
-use super::words::{Fault, Feature};
+use super::operator::{Choice, Operator};
+use super::plan::{Event, Plan};
+use super::survey::{Survey, View};
+use super::words::{Feature, Side};
+use super::world::World;
 use crate::support::wait::until;
 
 /// The pause between two looks at the cluster.
@@ -27,7 +29,7 @@ const PAUSE: Duration = Duration::from_secs(6);
 /// The operator comes so long after the first fault. A late one needs three times the store's down time.
 const ARRIVAL: Duration = Duration::from_secs(30);
 
-/// A second fault strikes within this time after the first one.
+/// Each further event of the plan comes within this time after the one before.
 const MAX_GAP_SECONDS: u64 = 90;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -42,9 +44,11 @@ pub struct Outcome {
 
 struct Drill<'a> {
     plan: &'a Plan,
-    site: Site,
+    world: World,
     clients: Clients,
-    probe: Probe,
+    survey: Survey,
+    /// One for each site, from the first fault on.
+    strikers: Vec<Striker>,
     judge: Judge,
     outcome: Outcome,
     /// What the story has told last of the problems and of the flaws, without the numbers.
@@ -55,117 +59,111 @@ pub async fn play(plan: &Plan, network: Network, speed: u32) -> Outcome {
     println!("{plan}");
     // The directory comes first, because the processes use it until they end.
     let mut dir = tempfile::tempdir().unwrap();
-    let equipment = Equipment::new(Clock::start(speed), network, dir.path(), plan.has_fault(Fault::MissingCertificate));
-    let site = Site::found(plan, Rc::new(equipment)).await;
-    let clients = Clients::new(&site, plan);
-    let probe = Probe::new(&plan.zones);
+    let equipment = Equipment::new(Clock::start(speed), network, dir.path(), plan.has_tls());
     let mut drill = Drill {
         plan,
-        site,
-        clients,
-        probe,
+        clients: Clients::new(&equipment, plan),
+        world: World::found(plan, equipment).await,
+        survey: Survey::default(),
+        strikers: Vec::new(),
         judge: Judge::default(),
         outcome: Outcome::default(),
         told: BTreeSet::new(),
     };
-    let sight = drill.prepare().await;
+    let view = drill.prepare().await;
     let work = tokio::spawn(drill.clients.clone().work());
-    let verdict = drill.run(sight).await;
+    let verdict = drill.run(view).await;
     work.abort();
-    if let Err(failure) = drill.check_logs().and(verdict) {
-        drill.site.clock.tell(format_args!("FAILED {failure}\n{}", failure.details));
+    if let Err(failure) = audit::check_logs(&drill.world).and(verdict) {
+        drill.world.clock.tell(format_args!("FAILED {failure}\n{}", failure.details));
         drill.outcome.failure = Some(failure.to_string());
         dir.disable_cleanup(true);
-        println!("the servers' logs are left in {}", dir.path().display());
+        println!("the logs are left in {}", dir.path().display());
     }
     drill.outcome
 }
 
 impl Drill<'_> {
     /// Fills the cluster, and turns the features on.
-    async fn prepare(&mut self) -> Sight {
-        for prefix in &PREFIXES[1..] {
-            self.site.insist(&["split", "--etcd", prefix]).await;
-        }
+    async fn prepare(&mut self) -> View {
+        self.clients.move_to(&self.world[Side::East]);
         self.clients.write_documents().await;
         self.until_whole().await;
         if !self.plan.has(Feature::Young) {
-            for machine in self.site.in_use() {
-                let compact = async || {
-                    self.site.http.post_patiently(&machine.process.status_address, "/compact", "{}".into()).await
-                };
-                until("the store compacts", compact).await;
-            }
+            self.world[Side::East].flush().await;
         }
         for feature in &self.plan.features {
-            self.site.turn_on(*feature).await;
+            features::turn_on(*feature, self.plan, &mut self.world).await;
         }
         self.until_whole().await
     }
 
-    async fn until_whole(&mut self) -> Sight {
-        until("the cluster is whole before the first fault", async || {
-            let sight = self.probe.look(&mut self.site, &self.clients).await;
-            let problems = advice::read(&self.site).await;
+    async fn until_whole(&mut self) -> View {
+        until("the sites are whole before the first fault", async || {
+            self.world.supervise();
+            let view = self.survey.look(&mut self.world, &self.clients).await;
+            let problems = advice::read(&self.world).await;
             // An eviction during a pause is the operator's first problem.
-            if sight.flaws.is_empty() && problems.iter().all(|problem| problem.kind == "eviction-stalled") {
-                return Ok(sight);
+            let findings = Vec::from_iter(view.flaws.iter().chain(&view.doubts));
+            let is_planned = |it: &Problem| it.kind == "eviction-stalled";
+            if findings.is_empty() && problems.iter().all(is_planned) {
+                return Ok(view);
             }
-            self.site.clock.sleep(PAUSE).await;
-            Err(format!("{:?} {problems:?}", sight.flaws))
+            self.world.clock.sleep(PAUSE).await;
+            Err(format!("{findings:?} {problems:?}"))
         })
         .await
     }
 
-    async fn run(&mut self, mut sight: Sight) -> Result<(), Failure> {
-        let (clock, mut rng) = (self.site.clock, Rng::new(!self.plan.seed));
-        let mut striker = Striker::aim(self.plan, &self.site, Rng::new(rng.next_u64())).await;
+    async fn run(&mut self, mut view: View) -> Result<(), Failure> {
+        let (clock, mut rng) = (self.world.clock, Rng::new(!self.plan.seed));
+        for site in &self.world.sites {
+            self.strikers.push(Striker::aim(site, Rng::new(rng.next_u64())).await);
+        }
         let mut operator = Operator::new(self.plan.has(Feature::AnyRemedy).then(|| Rng::new(rng.next_u64())));
-        self.judge = Judge::new(&sight);
+        self.judge = Judge::new(&view);
         let tenant = self.clients.tenant.clone();
         if let Some(tenant) = &tenant {
-            tenant.fill(&self.site).await;
+            tenant.fill(&self.world[Side::East]).await;
         }
         let first_fault = clock.now();
         let arrival = first_fault + if self.plan.has(Feature::Late) { DOWN_TIME * 3 } else { ARRIVAL };
-        let mut next_fault = first_fault;
+        let mut events = self.plan.events.iter().peekable();
+        let mut next_event = first_fault;
         loop {
             self.supervise()?;
-            if !striker.is_done() && next_fault <= clock.now() {
-                striker.strike_next(&mut self.site, &self.clients, &sight).await;
+            if let Some(event) = events.next_if(|_| next_event <= clock.now()) {
+                self.let_happen(*event, &view).await;
                 self.judge.note_fault(clock.now());
-                next_fault = clock.now() + Duration::from_secs(rng.below(MAX_GAP_SECONDS));
+                next_event = clock.now() + Duration::from_secs(rng.below(MAX_GAP_SECONDS));
             }
+            self.clients.move_to(&self.world[self.world.primary]);
             clock.sleep(PAUSE).await;
             self.supervise()?;
-            sight = self.probe.look(&mut self.site, &self.clients).await;
-            let problems = advice::read(&self.site).await;
-            self.tell(&sight, &problems);
-            if self.judge.note_sight(&sight, &problems, &self.site)? && striker.is_done() {
-                return self.audit().await;
+            view = self.survey.look(&mut self.world, &self.clients).await;
+            let problems = advice::read(&self.world).await;
+            self.tell(&view, &problems);
+            if self.judge.note_view(&view, &problems, &self.world)? && events.peek().is_none() {
+                audit::check_keys(&self.world, &self.clients).await?;
+                clock.tell("PASSED: the cluster is whole, and has all keys");
+                return Ok(());
             }
 
-            if let Some(tenant) = &tenant {
-                tenant.follow_advice(&self.site).await?;
+            if let Some(tenant) = tenant.as_ref().filter(|_| !self.world[self.world.primary].is_lost()) {
+                tenant.follow_advice(&self.world[self.world.primary]).await?;
             }
             let is_early = clock.now() < arrival;
             let choices =
-                if is_early { Vec::new() } else { operator.choose(&problems, &self.site, &self.clients, &sight) };
-            self.outcome.acts.extend(
-                choices.iter().map(|choice| choice.act.name()).filter(|name| *name == "wait").map(str::to_owned),
-            );
+                if is_early { Vec::new() } else { operator.choose(&problems, &self.world, &self.clients, &view) };
+            let waits = choices.iter().filter(|choice| matches!(choice.act, Act::Wait { .. }));
+            self.outcome.acts.extend(waits.map(|choice| choice.act.name().to_owned()));
             self.judge.note_choices(&choices, is_early, clock.now())?;
             if let Some(choice) = operator.next(&choices, clock.now()) {
-                self.outcome.acts.insert(choice.act.name().to_owned());
-                let outcome = operator::act(choice, &mut self.site, &self.clients, first_fault).await;
-                if let Err(said) = &outcome {
-                    clock.tell(format_args!("the command is refused: {said}"));
-                }
-                self.judge.note_act(choice, outcome, clock.now())?;
+                self.act(choice, &view, first_fault).await?;
             }
             match self.judge.check_progress(&problems, clock.now()) {
                 // Only a backup brings such keys back.
-                Err(_) if striker.has_destroyed_last_copy && choices.is_empty() => {
+                Err(_) if self.has_lost_last_copy() && choices.is_empty() => {
                     clock.tell("PASSED: the faults have destroyed a last copy, and health says that it is not well");
                     return Ok(());
                 }
@@ -174,39 +172,41 @@ impl Drill<'_> {
         }
     }
 
-    fn supervise(&mut self) -> Result<(), Failure> {
-        for (place, machine) in self.site.machines.iter_mut().enumerate() {
-            if let Some(last_line) = machine.supervise() {
-                self.judge.note_exit(place, &last_line)?;
+    async fn let_happen(&mut self, event: Event, view: &View) {
+        match event {
+            Event::Machines(fault, side, victim) => {
+                let striker = &mut self.strikers[side as usize];
+                striker.strike(fault, victim, &mut self.world[side], &self.clients, &view[side]).await;
             }
         }
-        Ok(())
+    }
+
+    async fn act(&mut self, choice: &Choice, view: &View, first_fault: Duration) -> Result<(), Failure> {
+        self.outcome.acts.insert(choice.act.name().to_owned());
+        let outcome = Actor { world: &mut self.world, clients: &self.clients, view, first_fault }.follow(choice).await;
+        if let Err(said) = &outcome {
+            self.world.clock.tell(format_args!("the command is refused: {said}"));
+        }
+        self.judge.note_act(choice, outcome, self.world.clock.now())
+    }
+
+    fn has_lost_last_copy(&self) -> bool {
+        self.world.present().any(|site| self.strikers[site.side as usize].has_destroyed_last_copy)
+    }
+
+    fn supervise(&mut self) -> Result<(), Failure> {
+        self.world.supervise().iter().try_for_each(|(name, last_line)| self.judge.note_exit(name, last_line))
     }
 
     /// Adds to the story what is new among the problems and the flaws.
-    fn tell(&mut self, sight: &Sight, problems: &[Problem]) {
-        let of_health = || problems.iter().filter(|problem| problem.place.is_none());
+    fn tell(&mut self, view: &View, problems: &[Problem]) {
+        let of_health = || problems.iter().filter(|problem| problem.source == Source::Health);
         self.outcome.kinds.extend(of_health().map(|problem| problem.kind.clone()));
-        let mut lines = BTreeSet::from_iter(of_health().map(|problem| format!("{}: {}", problem.kind, problem.text)));
-        lines.insert(format!("probe: {}", sight.flaws.first().map_or("the cluster is whole", String::as_str)));
+        let line = |problem: &Problem| format!("{}, {}: {}", problem.side.word(), problem.kind, problem.text);
+        let mut lines = BTreeSet::from_iter(of_health().map(line));
+        lines.insert(format!("probe: {}", view.flaws.first().map_or("the cluster is whole", String::as_str)));
         let wording = |line: &String| line.replace(|letter: char| letter.is_ascii_digit(), "");
-        lines.iter().filter(|line| !self.told.contains(&wording(line))).for_each(|line| self.site.clock.tell(line));
+        lines.iter().filter(|line| !self.told.contains(&wording(line))).for_each(|line| self.world.clock.tell(line));
         self.told = lines.iter().map(wording).collect();
-    }
-
-    async fn audit(&self) -> Result<(), Failure> {
-        let port = &self.site.in_use().next().expect("a whole cluster has a server").etcd_address;
-        self.clients.audit(port).await.map_err(|lost| Failure::new(Oracle::NothingLost, "keys are lost", lost))?;
-        self.site.clock.tell("PASSED: the cluster is whole, and has all keys");
-        Ok(())
-    }
-
-    fn check_logs(&self) -> Result<(), Failure> {
-        for machine in &self.site.machines {
-            if let Some(line) = machine.process.whole_log().lines().find(|line| line.contains("panicked at")) {
-                return Err(Failure::new(Oracle::NoHarm, "a server panics", line));
-            }
-        }
-        Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! Lets the faults of a plan strike. No code here ends a fault.
+//! Lets the faults strike that hit some machines of a site. No code here ends a fault.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,15 +6,16 @@ use types::seed::Rng;
 
 use super::clients::{Clients, PREFIXES};
 use super::machine::State;
-use super::plan::Plan;
 use super::probe::Sight;
-use super::site::Site;
+use super::site::{Fate, Site};
 use super::words::{Fault, Victim};
-use crate::support::wait::until;
 
+/// Each site has its own.
 pub struct Striker {
-    /// The faults that are still to come, the next one last, each with the places of its victims.
-    pending: Vec<(Fault, Vec<usize>)>,
+    /// The place of the machine that has led the coordinator before the first fault.
+    coordinator: usize,
+    /// The places of all earlier victims.
+    struck: BTreeSet<usize>,
     /// The places of the machines that have lost their whole disk.
     lost_disks: BTreeSet<usize>,
     /// For each of the application's regions, the places of the machines whose copy has lasting damage.
@@ -22,35 +23,17 @@ pub struct Striker {
     /// For each of these regions, the places of the machines that had a copy when the probe saw the region last.
     holders: BTreeMap<usize, BTreeSet<usize>>,
     tables_hit: usize,
-    /// Whether the faults have left some keys without any whole copy.
+    /// Whether the faults have left some keys without any whole copy at this site.
     pub has_destroyed_last_copy: bool,
     rng: Rng,
 }
 
 impl Striker {
-    /// Finds the victims by their roles in the whole cluster.
-    pub async fn aim(plan: &Plan, site: &Site, rng: Rng) -> Self {
-        let coordinator = until("the coordinator has a leader", async || {
-            let view = site.http.get(&site.machines[0].process.address, "/raftyard/coordinator").await?;
-            view["leader"].as_u64().and_then(|store| site.place_of(store)).ok_or(view.to_string())
-        })
-        .await;
-        let (servers, last) = (plan.zones.len(), plan.zones.len() - 1);
-        let mut pending: Vec<(Fault, Vec<usize>)> = Vec::new();
-        for (fault, victim) in &plan.faults {
-            let is_spared = |place: &usize| pending.iter().all(|(_, victims)| !victims.contains(place));
-            let follower = (1..servers).map(|step| (coordinator + step) % servers).find(is_spared);
-            let victims = match victim {
-                Victim::Coordinator => vec![coordinator],
-                Victim::Follower => vec![follower.unwrap_or((coordinator + 1) % servers)],
-                Victim::Lone => vec![0],
-                Victim::Zone => (0..servers).filter(|place| plan.zones[*place] == plan.zones[last]).collect(),
-                Victim::All => (0..servers).collect(),
-            };
-            pending.insert(0, (*fault, victims));
-        }
+    /// Notes the roles in the whole cluster.
+    pub async fn aim(site: &Site, rng: Rng) -> Self {
         Self {
-            pending,
+            coordinator: site.place_of(site.coordinator_says("leader").await).expect("the probe has seen each store"),
+            struck: BTreeSet::new(),
             lost_disks: BTreeSet::new(),
             damaged: BTreeMap::new(),
             holders: BTreeMap::new(),
@@ -60,13 +43,24 @@ impl Striker {
         }
     }
 
-    pub fn is_done(&self) -> bool {
-        self.pending.is_empty()
+    fn places(&self, victim: Victim, zones: &[Option<char>]) -> Vec<usize> {
+        let servers = zones.len();
+        let after_coordinator = |step: usize| (self.coordinator + step) % servers;
+        let spared = (1..servers).map(after_coordinator).find(|place| !self.struck.contains(place));
+        match victim {
+            Victim::Coordinator => vec![self.coordinator],
+            Victim::Follower => vec![spared.unwrap_or(after_coordinator(1))],
+            Victim::Lone | Victim::Typed => vec![0],
+            Victim::Zone => (0..servers).filter(|place| zones[*place] == zones[servers - 1]).collect(),
+            Victim::Majority => (0..servers.div_ceil(2)).map(after_coordinator).collect(),
+            Victim::All => (0..servers).collect(),
+        }
     }
 
-    pub async fn strike_next(&mut self, site: &mut Site, clients: &Clients, sight: &Sight) {
-        let (fault, mut victims) = self.pending.pop().expect("a fault is left");
-        victims.retain(|place| site.machines[*place].is_in_use());
+    pub async fn strike(&mut self, fault: Fault, victim: Victim, site: &mut Site, clients: &Clients, sight: &Sight) {
+        let mut victims = self.places(victim, &site.zones);
+        self.struck.extend(&victims);
+        victims.retain(|place| site.machines[*place].is_in_use() && !site.is_lost());
         let names = Vec::from_iter(victims.iter().map(|place| site.machines[*place].name()));
         site.clock.tell(format_args!("FAULT {} at {}", fault.word(), names.join(", ")));
         match fault {
@@ -77,6 +71,9 @@ impl Striker {
                     self.strike_machine(fault, place, site, clients).await;
                 }
             }
+        }
+        if site.in_use().next().is_none() {
+            site.lose(Fate::Dead);
         }
         // The probe sees no region while all servers are down.
         let seen = |region: usize| Some((region, sight.machines_with(PREFIXES[region])?.clone()));

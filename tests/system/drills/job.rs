@@ -51,16 +51,28 @@ impl Job {
         self.child.try_wait().unwrap()
     }
 
+    pub fn signal(&self, signal: i32) {
+        // SAFETY: a plain system call. The owner drops a job that has ended, so the id is still that of the child.
+        assert_eq!(unsafe { libc::kill(self.child.id() as libc::pid_t, signal) }, 0);
+    }
+
     /// Waits for the end, and returns the output. That is the error if the command fails or hangs.
-    pub async fn finish(mut self) -> Result<String, String> {
+    pub async fn finish(self) -> Result<String, String> {
         let began = Instant::now();
-        while began.elapsed() < REAL_PATIENCE {
-            if let Some(status) = self.ended() {
-                return if status.success() { Ok(self.said()) } else { Err(self.said()) };
+        self.finish_unless(|_| began.elapsed() > REAL_PATIENCE).await
+    }
+
+    /// The same, but the command is killed as soon as `is_enough` says so of its output.
+    pub async fn finish_unless(mut self, is_enough: impl Fn(&str) -> bool) -> Result<String, String> {
+        loop {
+            let (status, said) = (self.ended(), self.said());
+            match status {
+                Some(status) if status.success() => return Ok(said),
+                Some(_) => return Err(said),
+                None if is_enough(&said) => return Err(format!("{said} (killed)")),
+                None => tokio::time::sleep(REAL_POLL).await,
             }
-            tokio::time::sleep(REAL_POLL).await;
         }
-        Err(format!("the command hangs: {}", self.said()))
     }
 }
 

@@ -5,9 +5,12 @@ use std::fmt;
 use std::time::Duration;
 
 use super::advice::{Act, Problem, remedies_in};
-use super::operator::Choice;
-use super::probe::Sight;
+use super::operator::{Choice, Deed};
+use super::probe::{Role, Sight};
 use super::site::Site;
+use super::survey::View;
+use super::words::Side;
+use super::world::World;
 
 /// The cluster must be whole for so long without an act. It may have a flaw for so long while health is green.
 const MINUTE: Duration = Duration::from_secs(60);
@@ -22,21 +25,22 @@ const BOUND: Duration = Duration::from_secs(40 * 60);
 /// The same act must not be needed so often.
 const REPETITIONS: u32 = 3;
 
-/// A server must not fail so often without a remedy in its last line.
+/// A process must not fail so often without a remedy in its last line.
 const EXITS: u32 = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Oracle {
-    /// Nothing that was acknowledged is lost, beyond what an accepted recovery has named.
+    /// Nothing that was acknowledged is lost, beyond what an accepted recovery or failover has named.
     NothingLost,
     /// In the end the probe passes and health is green, and both stay so.
     WholeEnd,
     /// Health is not green while the probe keeps failing.
     NoFalseGreen,
-    /// A command is not refused, a remedy is not needed again and again, a wait makes progress, and a server that
+    /// A command is not refused, a remedy is not needed again and again, a wait makes progress, and a process that
     /// keeps failing names a remedy.
     AdviceWorks,
-    /// No act and no repair takes a region out of a zone that has a working server, and no server panics.
+    /// No act and no repair takes a region out of a zone that has a working server, no second primary arises, and no
+    /// process panics.
     NoHarm,
 }
 
@@ -90,25 +94,25 @@ pub struct Judge {
     last_busy: Duration,
     whole: Streak,
     falsely_green: Streak,
-    /// How often each act was done since the last fault, with the place of the machine that has asked for it.
-    acts: BTreeMap<(Act, Option<usize>), u32>,
-    refused: BTreeSet<Act>,
+    /// How often each deed was done since the last fault.
+    acts: BTreeMap<Deed, u32>,
+    refused: BTreeSet<Deed>,
     /// For each wait: its last number, and when that number fell last.
     waits: BTreeMap<String, (u64, Duration)>,
-    /// For each machine: its failures without a remedy.
-    exits: BTreeMap<usize, u32>,
-    /// For each machine: since when its port serves.
+    /// For each process by its name: its failures without a remedy.
+    exits: BTreeMap<String, u32>,
+    /// For each machine in the east: since when its port serves.
     serving_since: BTreeMap<usize, Duration>,
-    /// For each region with learners: since when it has them.
+    /// For each region in the east with learners: since when it has them.
     copying_since: BTreeMap<u64, Duration>,
-    last_sight: Sight,
+    last_view: View,
 }
 
 impl Judge {
-    /// Begins with the sight of the whole cluster before the first fault.
-    pub fn new(sight: &Sight) -> Self {
-        let serving_since = sight.serving.iter().map(|place| (*place, Duration::ZERO)).collect();
-        Self { serving_since, last_sight: sight.clone(), ..Self::default() }
+    /// Begins with the view of the whole sites before the first fault.
+    pub fn new(view: &View) -> Self {
+        let serving_since = view[Side::East].serving.iter().map(|place| (*place, Duration::ZERO)).collect();
+        Self { serving_since, last_view: view.clone(), ..Self::default() }
     }
 
     pub fn note_fault(&mut self, now: Duration) {
@@ -118,18 +122,18 @@ impl Judge {
     }
 
     pub fn note_act(&mut self, choice: &Choice, outcome: Result<(), String>, now: Duration) -> Result<(), Failure> {
-        let Choice { problem, act } = choice;
+        let Choice { problem, act, .. } = choice;
         // An act may take minutes, such as the deletes on full disks.
         (self.last_event, self.last_busy) = (now, now);
         self.whole = Streak::default();
         // The cluster may have changed between the advice and the command. So the first refusal is forgiven.
         if let Err(said) = outcome
-            && !self.refused.insert(act.clone())
+            && !self.refused.insert(choice.deed())
         {
             let family = format!("the command for {} is refused", problem.kind);
             return Err(Failure::new(Oracle::AdviceWorks, family, format!("{act:?}: {said}")));
         }
-        let count = self.acts.entry((act.clone(), problem.place)).or_default();
+        let count = self.acts.entry(choice.deed()).or_default();
         *count += 1;
         if *count < REPETITIONS {
             return Ok(());
@@ -138,27 +142,32 @@ impl Judge {
         Err(Failure::new(Oracle::AdviceWorks, family, &problem.text))
     }
 
-    pub fn note_exit(&mut self, place: usize, last_line: &str) -> Result<(), Failure> {
-        let count = self.exits.entry(place).or_default();
+    pub fn note_exit(&mut self, name: &str, last_line: &str) -> Result<(), Failure> {
+        let count = self.exits.entry(name.to_owned()).or_default();
         *count += u32::from(remedies_in(last_line).is_none());
         if *count < EXITS {
             return Ok(());
         }
-        Err(Failure::new(Oracle::AdviceWorks, "a server keeps failing, and names no remedy", last_line))
+        Err(Failure::new(Oracle::AdviceWorks, "a process keeps failing, and names no remedy", last_line))
     }
 
-    /// Takes what the probe and health show. Returns whether the cluster has been whole for long enough.
-    pub fn note_sight(&mut self, sight: &Sight, problems: &[Problem], site: &Site) -> Result<bool, Failure> {
-        let now = site.clock.now();
-        if let Some(wrong) = &sight.wrong_answer {
+    /// Takes what the probe and health show. Returns whether the sites have been whole for long enough.
+    pub fn note_view(&mut self, view: &View, problems: &[Problem], world: &World) -> Result<bool, Failure> {
+        let now = world.clock.now();
+        if let Some(wrong) = view.sights.iter().find_map(|sight| sight.wrong_answer.as_ref()) {
             return Err(Failure::new(Oracle::NothingLost, "a read is wrong", wrong));
         }
-        self.check_zones(sight, site)?;
-        self.last_sight = sight.clone();
-        if self.falsely_green.lasts(problems.is_empty() && !sight.flaws.is_empty(), now) {
-            return Err(Failure::new(Oracle::NoFalseGreen, "health is green", sight.flaws.join("; ")));
+        // An old primary that has just returned is one until the manual's steps have fenced it. No client uses it.
+        let valid = world.present().filter(|site| world.outdated != Some(site.side)).map(|site| &view[site.side]);
+        if valid.filter(|sight| sight.role == Some(Role::Primary)).count() > 1 {
+            return Err(Failure::new(Oracle::NoHarm, "both sites are primaries", ""));
         }
-        Ok(self.whole.lasts(problems.is_empty() && sight.flaws.is_empty(), now))
+        self.check_zones(&view[Side::East], &world[Side::East])?;
+        self.last_view = view.clone();
+        if self.falsely_green.lasts(problems.is_empty() && !view.flaws.is_empty(), now) {
+            return Err(Failure::new(Oracle::NoFalseGreen, "health is green", view.flaws.join("; ")));
+        }
+        Ok(self.whole.lasts(problems.is_empty() && view.flaws.is_empty(), now))
     }
 
     /// A zone counts if one of its servers has served for a minute, and already served when the copy began. A region
@@ -167,7 +176,7 @@ impl Judge {
     fn check_zones(&mut self, sight: &Sight, site: &Site) -> Result<(), Failure> {
         let now = site.clock.now();
         for (id, region) in &sight.regions {
-            let Some(before) = self.last_sight.regions.get(id) else { continue };
+            let Some(before) = self.last_view[site.side].regions.get(id) else { continue };
             let began = self.copying_since.remove(id).unwrap_or(now);
             let working = self.serving_since.iter().filter(|(_, since)| now - **since >= MINUTE && **since < began);
             let working = working.map(|(place, _)| &site.machines[*place]);
@@ -194,7 +203,7 @@ impl Judge {
             self.last_busy = now;
         }
         let mut waits = BTreeMap::new();
-        for Choice { problem, act } in choices {
+        for Choice { problem, act, .. } in choices {
             let Act::Wait { r#for, left, within_seconds } = act else { continue };
             let name = format!("{} {for}", problem.identity());
             let unchanged = self.waits.get(&name).filter(|(earlier, _)| earlier <= left);
@@ -221,7 +230,7 @@ impl Judge {
         let kind = problems.first().map_or("a flaw that comes and goes", |problem| &problem.kind);
         let family =
             if is_idle { format!("no remedy of {kind} is possible") } else { format!("the time ends with {kind}") };
-        let texts = problems.iter().map(|problem| &problem.text).chain(&self.last_sight.flaws);
+        let texts = problems.iter().map(|problem| &problem.text).chain(&self.last_view.flaws);
         Err(Failure::new(Oracle::WholeEnd, family, Vec::from_iter(texts.cloned()).join("\n")))
     }
 }

@@ -9,11 +9,12 @@ use std::time::Duration;
 use super::clock::Clock;
 use super::disk::Disk;
 use super::network::Host;
-use super::supervisor::restart_delay;
+use super::supervisor::Unit;
 use crate::support::process::Process;
 
 const LABELS: &str = "SERVER__LABELS";
 
+/// The state of a server, or of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
     /// The machine is not in use yet.
@@ -126,7 +127,7 @@ impl Machine {
     }
 
     fn after(&self, status: ExitStatus) -> State {
-        restart_delay(status).map_or(State::Off, |delay| State::Restarting(self.clock.now() + delay))
+        Unit::SERVER.state_after(status, self.clock.now())
     }
 
     /// Does the supervisor's work. Returns the server's last line if the server has just failed.

@@ -4,19 +4,26 @@
 //! and remove the old store. The operator does just that. A probe that shares no code with health then judges whether
 //! the cluster is whole again.
 //!
+//! A drill may have a second site with a standby. The operator then reads health at both sites.
+//!
 //! Each machine has a network namespace and a small disk in memory, so the drills need root. Their clocks run five
 //! times as fast as the real ones.
 //!
-//! Reading order: [`plan`], [`drill`], [`judge`], then [`operator`], [`probe`], [`faults`] and [`tenant`].
+//! Reading order: [`plan`] with its [`words`], [`drill`], [`judge`], then [`operator`], [`probe`], [`faults`] and
+//! [`tenant`]. For two sites: [`world`] and [`survey`].
 
+mod acts;
 mod advice;
+mod audit;
 mod clients;
 mod clock;
 mod disk;
+mod draw;
 mod drill;
 mod equipment;
 mod facts;
 mod faults;
+mod features;
 mod http;
 mod job;
 mod judge;
@@ -26,10 +33,13 @@ mod operator;
 mod plan;
 mod probe;
 mod series;
+mod service;
 mod site;
 mod supervisor;
+mod survey;
 mod tenant;
 mod words;
+mod world;
 
 use std::env;
 use std::path::Path;
@@ -105,9 +115,10 @@ fn on_request() {
 fn play_series() {
     let (began, minutes) = (Instant::now(), number("DRILL_MINUTES").unwrap_or(u64::MAX));
     let runs = number("DRILL_RUNS").or(number("DRILL_MINUTES").map(|_| u64::MAX)).unwrap_or(1);
-    let seeds = (seed()..).take(runs as usize).take_while(|_| began.elapsed().as_secs() / 60 < minutes);
+    let plans = (seed()..).map(draw::one_site).take(runs as usize);
+    let plans = plans.take_while(|_| began.elapsed().as_secs() / 60 < minutes);
     let jobs = number("DRILL_JOBS").unwrap_or(1) as usize;
     let stories = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("drills");
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    assert!(runtime.block_on(series::play(seeds.map(Plan::draw), jobs, &stories)), "some drills have failed");
+    assert!(runtime.block_on(series::play(plans, jobs, &stories)), "some drills have failed");
 }

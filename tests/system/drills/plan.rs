@@ -10,116 +10,48 @@
 use std::fmt;
 use std::str::FromStr;
 
-use types::seed::Rng;
-
-use super::words::{Fault, Feature, Victim};
+use super::draw;
+use super::words::{Fault, Feature, Side, Victim};
 
 /// One server, servers without zones, even zones and uneven zones.
-const LAYOUTS: [&str; 8] = ["-", "---", "---", "----", "-----", "abc", "abcc", "abbcc"];
+pub const LAYOUTS: [&str; 8] = ["-", "---", "---", "----", "-----", "abc", "abcc", "abbcc"];
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Event {
+    Machines(Fault, Side, Victim),
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
     /// It decides the details, such as the time between two faults.
     pub seed: u64,
-    /// The zone of each server.
-    pub zones: Vec<Option<char>>,
+    /// The zone of each server of the first site.
+    pub east: Vec<Option<char>>,
+    /// The same for the second site. It is empty without the feature `standby`.
+    pub west: Vec<Option<char>>,
     /// In the order in which they are turned on.
     pub features: Vec<Feature>,
-    pub faults: Vec<(Fault, Victim)>,
+    pub events: Vec<Event>,
 }
 
-impl Fault {
-    /// Whether the fault hits a table of the state engine.
-    pub fn needs_table(self) -> bool {
-        matches!(self, Self::FlippedBit | Self::BadSector | Self::WrongRead)
-    }
-
-    /// Whether there is anything to learn from the fault at a cluster of one server.
-    fn fits_one_server(self) -> bool {
-        !matches!(self, Self::Dead | Self::CutLink | Self::EmptiedDisk)
-    }
-
-    fn victims(self, has_zones: bool) -> Vec<Victim> {
-        if self == Self::FilledByClients {
-            return vec![Victim::All];
-        }
-        let mut victims = vec![Victim::Coordinator, Victim::Follower];
-        if has_zones {
-            victims.push(Victim::Lone);
-        }
-        match self {
-            Self::Dead | Self::CutLink => victims.extend(has_zones.then_some(Victim::Zone)),
-            Self::EmptiedDisk | Self::Frozen => {}
-            _ => victims.push(Victim::All),
-        }
-        victims
-    }
-}
-
-/// Each fault alone, and each pair of faults. A fault also pairs with itself.
-fn combinations() -> Vec<Vec<Fault>> {
-    let mut all = Vec::new();
-    for (place, first) in Fault::ALL.iter().enumerate() {
-        all.push(vec![*first]);
-        all.extend(Fault::ALL[place..].iter().map(|second| vec![*first, *second]));
-    }
-    all
-}
-
-fn pick<T: Copy>(rng: &mut Rng, all: &[T]) -> T {
-    all[rng.below(all.len() as u64) as usize]
-}
-
-fn shuffle<T>(rng: &mut Rng, all: &mut [T]) {
-    (1..all.len()).for_each(|last| all.swap(last, rng.below(last as u64 + 1) as usize));
-}
-
-fn zones(layout: &str) -> Vec<Option<char>> {
+pub fn zones(layout: &str) -> Vec<Option<char>> {
     layout.chars().map(|zone| (zone != '-').then_some(zone)).collect()
 }
 
 impl Plan {
-    /// Successive seeds step through all combinations of faults. All else is drawn.
-    pub fn draw(seed: u64) -> Self {
-        let mut rng = Rng::new(seed);
-        let mut combinations = combinations();
-        let mut faults = combinations.swap_remove((seed % combinations.len() as u64) as usize);
-        shuffle(&mut rng, &mut faults);
-        let layouts = if faults.iter().all(|fault| fault.fits_one_server()) { &LAYOUTS[..] } else { &LAYOUTS[1..] };
-        let mut plan = Self { seed, zones: zones(pick(&mut rng, layouts)), features: Vec::new(), faults: Vec::new() };
-        for fault in faults {
-            let victim = if plan.is_single() { Victim::All } else { pick(&mut rng, &fault.victims(plan.has_zones())) };
-            plan.faults.push((fault, victim));
-        }
-        let mut features = Feature::ALL.to_vec();
-        features.retain(|feature| !Feature::TENANTS.contains(feature) && rng.one_in(2) && plan.allows(*feature));
-        shuffle(&mut rng, &mut features);
-        let tenant = pick(&mut rng, &Feature::TENANTS);
-        features.extend((rng.one_in(3) && plan.allows(tenant)).then_some(tenant));
-        Self { features, ..plan }
+    /// The word from which a drawn plan is drawn again.
+    pub fn name(&self) -> String {
+        self.seed.to_string()
     }
 
-    fn allows(&self, feature: Feature) -> bool {
-        match feature {
-            Feature::Isolation | Feature::DroppedLabels => self.has_zones(),
-            Feature::Evicted => !self.is_single(),
-            // The copy of a whole disk would take longer than a drill.
-            Feature::SlowSnapshots => !self.is_single() && !self.has_fault(Fault::FilledByClients),
-            Feature::Young => !self.faults.iter().any(|(fault, _)| fault.needs_table()),
-            // The junk of a full disk goes only with a Compact.
-            Feature::TidyTenant | Feature::AskingTenant | Feature::IdleTenant => {
-                !self.has_fault(Fault::FilledByClients)
-            }
-            Feature::Paused | Feature::Late | Feature::AnyRemedy => true,
-        }
-    }
-
+    /// Whether the first site has only one server.
     pub fn is_single(&self) -> bool {
-        self.zones.len() == 1
+        self.east.len() == 1
     }
 
+    /// Whether the first site has zones.
     pub fn has_zones(&self) -> bool {
-        self.zones[0].is_some()
+        self.east[0].is_some()
     }
 
     pub fn has(&self, feature: Feature) -> bool {
@@ -127,60 +59,86 @@ impl Plan {
     }
 
     pub fn has_fault(&self, wanted: Fault) -> bool {
-        self.faults.iter().any(|(fault, _)| *fault == wanted)
+        self.events.iter().any(|event| matches!(event, Event::Machines(fault, ..) if *fault == wanted))
+    }
+
+    pub fn has_tls(&self) -> bool {
+        self.has_fault(Fault::MissingCertificate)
+    }
+}
+
+impl Event {
+    fn parse(fault: &str, victim: &str) -> Result<Self, String> {
+        let (side, victim) = victim.split_once(':').unwrap_or((Side::East.word(), victim));
+        Ok(Self::Machines(fault.parse()?, side.parse()?, victim.parse()?))
+    }
+}
+
+impl fmt::Display for Event {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Machines(fault, Side::East, victim) => write!(f, "{}@{}", fault.word(), victim.word()),
+            Self::Machines(fault, side, victim) => write!(f, "{}@{}:{}", fault.word(), side.word(), victim.word()),
+        }
     }
 }
 
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let layout = String::from_iter(self.zones.iter().map(|zone| zone.unwrap_or('-')));
-        write!(f, "seed={} servers={layout}", self.seed)?;
+        let layout = |zones: &[Option<char>]| String::from_iter(zones.iter().map(|zone| zone.unwrap_or('-')));
+        write!(f, "seed={} servers={}", self.seed, layout(&self.east))?;
+        if !self.west.is_empty() {
+            write!(f, " west={}", layout(&self.west))?;
+        }
         self.features.iter().try_for_each(|feature| write!(f, " {}", feature.word()))?;
-        self.faults.iter().try_for_each(|(fault, victim)| write!(f, " {}@{}", fault.word(), victim.word()))
+        self.events.iter().try_for_each(|event| write!(f, " {event}"))
     }
+}
+
+fn parse_layout(layout: &str) -> Result<Vec<Option<char>>, String> {
+    LAYOUTS.contains(&layout).then(|| zones(layout)).ok_or_else(|| format!("{layout:?} is none of {LAYOUTS:?}"))
 }
 
 impl FromStr for Plan {
     type Err = String;
 
-    /// Takes a plan's line, or a seed.
+    /// Takes a plan's line, or its [name](Plan::name).
     fn from_str(line: &str) -> Result<Self, String> {
         if let Ok(seed) = line.parse() {
-            return Ok(Self::draw(seed));
+            return Ok(draw::one_site(seed));
         }
-        let mut plan = Self { seed: 0, zones: zones("---"), features: Vec::new(), faults: Vec::new() };
+        let mut plan = Self { east: zones("---"), ..Self::default() };
         for word in line.split_whitespace() {
             if let Some(seed) = word.strip_prefix("seed=") {
                 plan.seed = seed.parse().map_err(|error| format!("{word}: {error}"))?;
             } else if let Some(layout) = word.strip_prefix("servers=") {
-                if !LAYOUTS.contains(&layout) {
-                    return Err(format!("{layout:?} is none of {LAYOUTS:?}"));
-                }
-                plan.zones = zones(layout);
+                plan.east = parse_layout(layout)?;
+            } else if let Some(layout) = word.strip_prefix("west=") {
+                plan.west = parse_layout(layout)?;
             } else if let Some((fault, victim)) = word.split_once('@') {
-                plan.faults.push((fault.parse()?, victim.parse()?));
+                plan.events.push(Event::parse(fault, victim)?);
             } else {
                 plan.features.push(word.parse()?);
             }
+        }
+        if plan.has(Feature::Standby) == plan.west.is_empty() {
+            return Err("a second site needs both `west=` and the feature `standby`".to_owned());
         }
         Ok(plan)
     }
 }
 
 #[test]
-fn each_plan_is_read_back_from_its_line() {
-    for plan in (0..2000).map(Plan::draw) {
+fn each_plan_is_read_back_from_its_line_and_from_its_name() {
+    for plan in (0..2000).map(draw::one_site) {
+        assert_eq!(plan.name().parse().as_ref(), Ok(&plan));
         assert_eq!(plan.to_string().parse(), Ok(plan));
     }
-    assert!("servers=--- dead@nobody".parse::<Plan>().unwrap_err().contains("coordinator, follower"));
 }
 
 #[test]
-fn successive_seeds_meet_each_pair_of_faults() {
-    let plans = Vec::from_iter((1000..).take(combinations().len()).map(Plan::draw));
-    for one in Fault::ALL {
-        for other in Fault::ALL {
-            assert!(plans.iter().any(|plan| plan.has_fault(*one) && plan.has_fault(*other)), "{one:?} and {other:?}");
-        }
-    }
+fn a_wrong_line_is_explained() {
+    let error = |line: &str| line.parse::<Plan>().unwrap_err();
+    assert!(error("servers=--- dead@nobody").contains("coordinator, follower"));
+    assert!(error("west=- dead@all").contains("needs both"));
 }

@@ -1,7 +1,7 @@
-//! Finds out whether the cluster is whole, without a word from health or from the coordinator.
+//! Finds out whether the cluster of one site is whole, without a word from health.
 //!
 //! The probe writes and reads in each region at each etcd port. It asks each store for its own replicas, and looks at
-//! the data directories.
+//! the data directories. The coordinator tells only its role and its holds.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,9 +28,18 @@ pub struct Region {
     pub learners: Vec<u64>,
 }
 
-/// What the probe sees at one time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    Primary,
+    Standby,
+}
+
+/// What the probe sees of a site at one time.
 #[derive(Clone, Debug, Default)]
 pub struct Sight {
+    /// `None` if the coordinator does not answer.
+    pub role: Option<Role>,
+    pub has_standby_hold: bool,
     pub regions: BTreeMap<u64, Region>,
     /// The places of the machines whose store has opened its data.
     pub open: BTreeSet<usize>,
@@ -57,72 +66,64 @@ struct Report {
     replicas: Vec<Value>,
 }
 
-pub struct Probe {
-    /// How many copies each region should have, and in how many zones.
-    copies: usize,
-    zones: usize,
-    turn: u64,
+/// The etcd ports are judged by the role that the site is expected to have.
+pub async fn look(site: &mut Site, expected: Role, clients: &Clients, turn: u64) -> Sight {
+    let places = Vec::from_iter((0..site.machines.len()).filter(|place| site.machines[*place].is_in_use()));
+    let visits = places.iter().map(async |place| {
+        let machine = &site.machines[*place];
+        tokio::join!(ask_store(site, machine), use_port(clients, machine, expected, turn))
+    });
+    let (visits, gc_state) = tokio::join!(join_all(visits), site.ask("/pd/api/v1/gc/safepoint"));
+
+    let mut sight = Sight::default();
+    if let Some(state) = gc_state {
+        sight.role = Some(if state["standby"].is_null() { Role::Primary } else { Role::Standby });
+        sight.has_standby_hold = state["service_gc_safe_points"].to_string().contains("standby/");
+    }
+    let mut reports = Vec::new();
+    for (place, (report, service)) in places.into_iter().zip(visits) {
+        let machine = &mut site.machines[place];
+        match service {
+            Ok(Ok(())) => sight.serving.extend((expected == Role::Primary).then_some(place)),
+            Ok(Err(wrong)) => sight.wrong_answer = Some(format!("at {}, {wrong}", machine.name())),
+            Err(error) => sight.flaws.push(format!("{} does not serve: {error}", machine.name())),
+        }
+        let damage = damage(machine);
+        sight.flaws.extend(damage.map(|damage| format!("{} has {damage}", machine.name())));
+        if let Some(report) = report {
+            machine.note_store(report.store);
+            if !report.replicas.is_empty() {
+                sight.open.insert(place);
+                machine.last_line = None;
+            }
+            reports.push((report, damage.is_none()));
+        }
+    }
+    for replica in reports.iter().flat_map(|(report, _)| &report.replicas) {
+        let region = read_region(site, &replica["region"]);
+        let known = sight.regions.entry(replica["region"]["id"].as_u64().unwrap()).or_default();
+        if region.epoch >= known.epoch {
+            *known = region;
+        }
+    }
+    let whole = Vec::from_iter(reports.iter().filter(|(_, is_whole)| *is_whole).map(|(report, _)| report));
+    sight.flaws.extend(sight.regions.iter().filter_map(|(id, region)| flaw(site, *id, region, &whole)));
+    if let Some(tenant) = clients.tenant.as_ref().filter(|_| !sight.serving.is_empty()) {
+        sight.flaws.extend(tenant.look(site).await);
+    }
+    sight
 }
 
-impl Probe {
-    pub fn new(zones: &[Option<char>]) -> Self {
-        Self { copies: zones.len().min(3), zones: BTreeSet::from_iter(zones.iter().flatten()).len(), turn: 0 }
+fn flaw(site: &Site, id: u64, region: &Region, whole: &[&Report]) -> Option<String> {
+    let has_copy = |report: &&&Report| {
+        region.voters.contains(&report.store) && report.replicas.iter().any(|replica| replica["region"]["id"] == id)
+    };
+    let (copies, side) = (whole.iter().filter(has_copy).count(), site.side.word());
+    if copies < site.zones.len().min(3) {
+        return Some(format!("region {id} in the {side} has {copies} whole copies"));
     }
-
-    pub async fn look(&mut self, site: &mut Site, clients: &Clients) -> Sight {
-        self.turn += 1;
-        let places = Vec::from_iter((0..site.machines.len()).filter(|place| site.machines[*place].is_in_use()));
-        let visits = places.iter().map(async |place| {
-            let machine = &site.machines[*place];
-            tokio::join!(ask_store(site, machine), use_port(clients, machine, self.turn))
-        });
-        let visits = join_all(visits).await;
-
-        let mut sight = Sight::default();
-        let mut reports = Vec::new();
-        for (place, (report, service)) in places.into_iter().zip(visits) {
-            let machine = &mut site.machines[place];
-            match service {
-                Ok(Ok(())) => drop(sight.serving.insert(place)),
-                Ok(Err(wrong)) => sight.wrong_answer = Some(format!("at {}, {wrong}", machine.name())),
-                Err(error) => sight.flaws.push(format!("{} does not serve: {error}", machine.name())),
-            }
-            let damage = damage(machine);
-            sight.flaws.extend(damage.map(|damage| format!("{} has {damage}", machine.name())));
-            if let Some(report) = report {
-                machine.note_store(report.store);
-                if !report.replicas.is_empty() {
-                    sight.open.insert(place);
-                    machine.last_line = None;
-                }
-                reports.push((report, damage.is_none()));
-            }
-        }
-        for replica in reports.iter().flat_map(|(report, _)| &report.replicas) {
-            let region = read_region(site, &replica["region"]);
-            let known = sight.regions.entry(replica["region"]["id"].as_u64().unwrap()).or_default();
-            if region.epoch >= known.epoch {
-                *known = region;
-            }
-        }
-        let whole = Vec::from_iter(reports.iter().filter(|(_, is_whole)| *is_whole).map(|(report, _)| report));
-        sight.flaws.extend(sight.regions.iter().filter_map(|(id, region)| self.flaw(*id, region, &whole)));
-        if let Some(tenant) = clients.tenant.as_ref().filter(|_| !sight.serving.is_empty()) {
-            sight.flaws.extend(tenant.look(site).await);
-        }
-        sight
-    }
-
-    fn flaw(&self, id: u64, region: &Region, whole: &[&Report]) -> Option<String> {
-        let has_copy = |report: &&&Report| {
-            region.voters.contains(&report.store) && report.replicas.iter().any(|replica| replica["region"]["id"] == id)
-        };
-        let copies = whole.iter().filter(has_copy).count();
-        if copies < self.copies {
-            return Some(format!("region {id} has {copies} whole copies"));
-        }
-        (region.zones.len() < self.zones).then(|| format!("region {id} lies only in the zones {:?}", region.zones))
-    }
+    let lacks_zone = region.zones.len() < BTreeSet::from_iter(site.zones.iter().flatten()).len();
+    lacks_zone.then(|| format!("region {id} in the {side} lies only in the zones {:?}", region.zones))
 }
 
 fn damage(machine: &Machine) -> Option<&'static str> {
@@ -145,12 +146,19 @@ async fn ask_store(site: &Site, machine: &Machine) -> Option<Report> {
     Some(Report { store, replicas: replicas.as_array().cloned().unwrap_or_default() })
 }
 
-/// Writes and reads in each region. The inner error says that an answer is wrong.
-async fn use_port(clients: &Clients, machine: &Machine, turn: u64) -> Result<Result<(), String>, String> {
+/// Writes and reads in each region, or expects a standby's refusal. The inner error says that an answer is wrong.
+async fn use_port(clients: &Clients, machine: &Machine, role: Role, turn: u64) -> Result<Result<(), String>, String> {
     if machine.state != State::Running {
         return Err(format!("it is {:?}", machine.state));
     }
     let port = &machine.etcd_address;
+    if role == Role::Standby {
+        return match clients.read_document(port, 0, turn).await {
+            Err(refusal) if refusal.contains("is a standby") => Ok(Ok(())),
+            Err(error) => Err(error),
+            Ok(_) => Err("it answers as a primary".to_owned()),
+        };
+    }
     let visits = (0..PREFIXES.len()).map(async |region| {
         let (read, written) =
             tokio::join!(clients.read_document(port, region, turn), clients.write_receipt(port, region));

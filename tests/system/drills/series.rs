@@ -23,7 +23,7 @@ pub const OUTCOME: &str = "outcome: ";
 pub async fn play(plans: impl Iterator<Item = Plan>, jobs: usize, stories: &Path) -> bool {
     fs::create_dir_all(stories).unwrap();
     let start = |plan: Plan| {
-        let story = stories.join(format!("{}.txt", plan.seed));
+        let story = stories.join(format!("{}.txt", plan.name()));
         async { tokio::task::spawn_blocking(move || (play_in_child(&plan, &story), plan)).await.unwrap() }
     };
     let outcomes: Vec<(Outcome, Plan)> = stream::iter(plans).map(start).buffer_unordered(jobs).collect().await;
@@ -53,15 +53,15 @@ fn verdict(outcome: &Outcome) -> Option<String> {
 }
 
 fn print_summary(outcomes: &[(Outcome, Plan)]) {
-    let mut families: BTreeMap<String, Vec<u64>> = BTreeMap::new();
+    let mut families: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (outcome, plan) in outcomes {
         if let Some(verdict) = verdict(outcome) {
-            families.entry(verdict).or_default().push(plan.seed);
+            families.entry(verdict).or_default().push(plan.name());
         }
     }
     let passed = outcomes.iter().filter(|(outcome, _)| outcome.failure.is_none()).count();
     println!("{passed} of {} drills have passed", outcomes.len());
-    families.iter().for_each(|(family, seeds)| println!("{family}: the seeds {seeds:?}"));
+    families.iter().for_each(|(family, names)| println!("{family}: the plans {}", names.join(", ")));
 
     let kinds = BTreeSet::from_iter(outcomes.iter().flat_map(|(outcome, _)| &outcome.kinds).map(String::as_str));
     let unreached = Kind::ALL.iter().map(|kind| kind.name()).filter(|kind| !kinds.contains(kind));

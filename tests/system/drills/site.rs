@@ -1,8 +1,11 @@
-//! The machines of a drill and their network, from the founding of the cluster to the first fault.
+//! One site of a drill: the machines of its cluster, and its services.
 
 use std::rc::Rc;
-use std::time::Duration;
 
+use futures::future::select_ok;
+use serde_json::Value;
+
+use super::clients::PREFIXES;
 use super::clock::Clock;
 use super::disk::Disk;
 use super::equipment::Equipment;
@@ -11,7 +14,8 @@ use super::job::Job;
 use super::machine::{Machine, State};
 use super::network::Host;
 use super::plan::Plan;
-use super::words::Feature;
+use super::service::Service;
+use super::words::{Duty, Feature, Side};
 use crate::support::process::Process;
 use crate::support::wait::until;
 
@@ -20,9 +24,6 @@ const SPARES: usize = 2;
 
 /// The main port of a server, its status port, and its etcd port.
 const PORTS: [u16; 3] = [20_160, 20_180, 20_190];
-
-/// With the feature `late`, the coordinator replaces a store after this time of silence.
-pub const DOWN_TIME: Duration = Duration::from_secs(60);
 
 /// What differs from the defaults in each drill. The first two let a week and an hour pass within a drill.
 const SETTINGS: [(&str, &str); 5] = [
@@ -35,11 +36,25 @@ const SETTINGS: [(&str, &str); 5] = [
 
 /// With slow snapshots, the copy of one region takes 40 s, which is longer than the timeout of its step.
 const SLOW_RATE: &str = "50KiB";
-const SLOW_STEP_TIMEOUT: &str = "30s";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fate {
+    Present,
+    Dead,
+}
 
 pub struct Site {
-    pub clock: Clock,
+    pub side: Side,
+    pub fate: Fate,
+    /// The id of its cluster.
+    pub cluster: u64,
+    /// The zone of each of the first servers.
+    pub zones: Vec<Option<char>>,
     pub machines: Vec<Machine>,
+    pub services: Vec<Service>,
+    /// Whether a recovery may have lost keys that the other site has.
+    pub is_recovered: bool,
+    pub clock: Clock,
     pub http: Http,
     /// The host at which the operator runs `ctl`.
     desk: Host,
@@ -47,31 +62,49 @@ pub struct Site {
 }
 
 impl Site {
-    /// Founds the cluster of a plan.
-    pub async fn found(plan: &Plan, equipment: Rc<Equipment>) -> Self {
-        let desk = equipment.network.add_host();
-        let mut site = Self { clock: equipment.clock, machines: Vec::new(), http: equipment.http(), desk, equipment };
-        (0..plan.zones.len() + SPARES).for_each(|place| site.add_machine(plan, place));
+    /// Founds the cluster, with a region for each prefix of the application.
+    pub async fn found(plan: &Plan, side: Side, equipment: Rc<Equipment>) -> Self {
+        let zones = if side == Side::East { &plan.east } else { &plan.west };
+        let mut site = Self {
+            side,
+            fate: Fate::Present,
+            cluster: 0,
+            zones: zones.clone(),
+            machines: Vec::new(),
+            services: Vec::new(),
+            is_recovered: false,
+            clock: equipment.clock,
+            http: equipment.http(),
+            desk: equipment.network.add_host(),
+            equipment,
+        };
+        (0..zones.len() + SPARES).for_each(|place| site.add_machine(plan, place));
 
-        let seeds =
-            Vec::from_iter(site.machines.iter().take(plan.zones.len().min(3)).map(|it| it.process.address.clone()));
-        let joining = site.machines.iter_mut().skip(plan.is_single().into());
-        joining.for_each(|machine| machine.process.seeds.clone_from(&seeds));
-        site.machines.iter_mut().zip(&plan.zones).for_each(|(machine, zone)| machine.commission(*zone));
-        if !plan.is_single() {
+        let (seeds, is_single) = (site.seeds(), zones.len() == 1);
+        site.machines.iter_mut().skip(is_single.into()).for_each(|machine| machine.process.seeds.clone_from(&seeds));
+        site.machines.iter_mut().zip(zones).for_each(|(machine, zone)| machine.commission(*zone));
+        if !is_single {
             site.insist(&["init"]).await;
         }
-        for machine in &mut site.machines[..plan.zones.len()] {
+        for machine in &mut site.machines[..zones.len()] {
             machine.process.ready().await;
         }
-        if plan.has_zones() {
+        if zones[0].is_some() {
             site.insist(&["config", "set", "replication.location-labels", "zone"]).await;
         }
+        for prefix in &PREFIXES[1..] {
+            site.insist(&["split", "--etcd", prefix]).await;
+        }
+        site.cluster = site.coordinator_says("cluster_id").await;
         site
     }
 
+    fn seeds(&self) -> Vec<String> {
+        self.machines.iter().take(self.zones.len().min(3)).map(|machine| machine.process.address.clone()).collect()
+    }
+
     fn add_machine(&mut self, plan: &Plan, place: usize) {
-        let name = format!("machine-{}", place + 1);
+        let name = format!("{}-{}", self.side.word(), place + 1);
         let disk = Disk::mount(self.equipment.dir.join(&name));
         let host = self.equipment.network.add_host();
         let [address, status_address, etcd_address] = PORTS.map(|port| format!("{}:{port}", host.address()));
@@ -81,10 +114,10 @@ impl Site {
         process.set("ETCD__ADDR", &etcd_address);
         process.set("RAFTSTORE__TICK_MS", &self.clock.tick_ms().to_string());
         SETTINGS.iter().for_each(|(name, value)| process.set(name, value));
-        if plan.is_single() && place == 0 {
+        if self.zones.len() == 1 && place == 0 {
             process.set("SERVER__SINGLE", "true");
         }
-        if plan.has(Feature::SlowSnapshots) {
+        if plan.has(Feature::SlowSnapshots) && self.side == Side::East {
             process.set("SERVER__SNAP_IO_MAX_BYTES_PER_SEC", SLOW_RATE);
         }
         let files = self.equipment.certify(&name, &host);
@@ -92,34 +125,61 @@ impl Site {
         self.machines.push(Machine::new(process, host, etcd_address, disk, files.map(|files| files.cert), self.clock));
     }
 
-    pub async fn turn_on(&mut self, feature: Feature) {
-        match feature {
-            Feature::Isolation => self.insist(&["config", "set", "replication.isolation-level", "zone"]).await,
-            Feature::Paused => self.insist(&["scheduler", "pause", "all"]).await,
-            Feature::Evicted => {
-                let store = self.machines[1].store.expect("the probe has seen each store").to_string();
-                let evict = async || match self.ctl(&["store", "evict", &store]).await {
-                    // While the schedulers are paused, the store keeps its leaders.
-                    Err(said) if !said.contains("stays evicted") => Err(said),
-                    _ => Ok(()),
-                };
-                until("the store is evicted", evict).await;
-            }
-            Feature::SlowSnapshots => self.insist(&["config", "set", "slow-step-timeout", SLOW_STEP_TIMEOUT]).await,
-            Feature::Late => {
-                self.insist(&["config", "set", "max-store-down-time", &format!("{}s", DOWN_TIME.as_secs())]).await;
-            }
-            Feature::DroppedLabels => {
-                for machine in self.machines.iter_mut().filter(|machine| machine.is_in_use()) {
-                    machine.halt(State::Off);
-                    machine.drop_labels();
-                    machine.start();
-                    machine.process.ready().await;
-                }
-            }
-            Feature::Young | Feature::AnyRemedy | Feature::TidyTenant | Feature::AskingTenant | Feature::IdleTenant => {
-            }
+    /// Adds a service that does not run yet.
+    pub fn add_service(&mut self, duty: Duty) -> &mut Service {
+        let name = format!("{}-{}-{}", self.side.word(), duty.word(), self.services_for(duty).count() + 1);
+        self.services.push(Service::new(name, duty, self.seeds(), Rc::clone(&self.equipment)));
+        self.services.last_mut().unwrap()
+    }
+
+    pub fn services_for(&self, duty: Duty) -> impl Iterator<Item = &Service> {
+        self.services.iter().filter(move |service| service.duty == duty)
+    }
+
+    pub fn hosts(&self) -> impl Iterator<Item = &Host> {
+        let of_services = self.services.iter().map(|service| &service.host);
+        self.machines.iter().map(|machine| &machine.host).chain(of_services).chain([&self.desk])
+    }
+
+    pub fn is_lost(&self) -> bool {
+        self.fate != Fate::Present
+    }
+
+    /// Ends all processes, and takes their hosts off the network.
+    pub fn lose(&mut self, fate: Fate) {
+        self.fate = fate;
+        self.hosts().for_each(Host::unplug);
+        self.machines.iter_mut().filter(|machine| machine.is_in_use()).for_each(|machine| machine.halt(State::Off));
+        self.services.iter_mut().filter(|service| service.is_in_use()).for_each(|service| service.halt(State::Off));
+    }
+
+    /// Has each store write its keys into tables.
+    pub async fn flush(&self) {
+        for address in self.in_use().map(|machine| &machine.process.status_address) {
+            until("the store compacts", async || self.http.post_patiently(address, "/compact", "{}".into()).await)
+                .await;
         }
+    }
+
+    /// The first answer that a running server gives at its main port.
+    pub async fn ask(&self, path: &str) -> Option<Value> {
+        let running = self.machines.iter().filter(|machine| machine.state == State::Running);
+        let requests = Vec::from_iter(running.map(|machine| Box::pin(self.http.get(&machine.process.address, path))));
+        if requests.is_empty() { None } else { select_ok(requests).await.ok().map(|(answer, _)| answer) }
+    }
+
+    /// Waits for a number in the servers' view of their coordinator.
+    pub async fn coordinator_says(&self, field: &str) -> u64 {
+        until(&format!("the coordinator has a {field}"), async || {
+            let view = self.ask("/raftyard/coordinator").await.unwrap_or_default();
+            view[field].as_u64().ok_or(view.to_string())
+        })
+        .await
+    }
+
+    /// The main ports of the machines in use.
+    pub fn addresses(&self) -> Vec<&str> {
+        self.in_use().map(|machine| machine.process.address.as_str()).collect()
     }
 
     pub fn in_use(&self) -> impl Iterator<Item = &Machine> {
@@ -133,8 +193,7 @@ impl Site {
 
     /// Starts `raftyard ctl` against all machines in use.
     pub fn start_ctl(&self, words: &[&str]) -> Job {
-        let addresses = Vec::from_iter(self.in_use().map(|machine| machine.process.address.as_str()));
-        let mut command = self.equipment.ctl(&addresses, self.equipment.operator.as_ref());
+        let mut command = self.equipment.ctl(&self.addresses(), self.equipment.operator.as_ref());
         command.args(words);
         Job::start(command, &self.desk, tempfile::tempfile_in(&self.equipment.dir).unwrap())
     }

@@ -6,7 +6,7 @@ use std::str::FromStr;
 macro_rules! words {
     ($(#[$doc:meta])* $name:ident { $($(#[$variant_doc:meta])* $variant:ident = $word:literal,)+ }) => {
         $(#[$doc])*
-        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum $name {
             $($(#[$variant_doc])* $variant,)+
         }
@@ -58,16 +58,23 @@ words! {
         AskingTenant = "asking-tenant",
         /// The same, but the tenant does nothing, and the operator follows health.
         IdleTenant = "idle-tenant",
+        /// The west becomes a standby of the east, and each site gets a replicator.
+        Standby = "standby",
+        /// Each site gets a second replicator.
+        SpareReplicator = "spare-replicator",
     }
 }
 
 impl Feature {
     /// A plan has at most one of these.
     pub const TENANTS: [Self; 3] = [Self::TidyTenant, Self::AskingTenant, Self::IdleTenant];
+
+    /// No plan of one site has these.
+    pub const OF_TWO_SITES: [Self; 2] = [Self::Standby, Self::SpareReplicator];
 }
 
 words! {
-    /// What goes wrong. It lasts until the operator ends it.
+    /// What goes wrong at some machines of a site. It lasts until the operator ends it.
     Fault {
         /// The machine is gone for good, with its disk.
         Dead = "dead",
@@ -95,6 +102,13 @@ words! {
     }
 }
 
+impl Fault {
+    /// Whether the fault hits a table of the state engine.
+    pub fn needs_table(self) -> bool {
+        matches!(self, Self::FlippedBit | Self::BadSector | Self::WrongRead)
+    }
+}
+
 words! {
     /// Whom a fault hits, by the role before the first fault.
     Victim {
@@ -106,6 +120,31 @@ words! {
         Lone = "lone",
         /// The last server, and all others of its zone.
         Zone = "zone",
+        /// The server whose address was typed in `standby create`.
+        Typed = "typed",
+        /// The coordinator's leader, and so many others that no quorum is left.
+        Majority = "majority",
         All = "all",
+    }
+}
+
+words! {
+    /// A site. The east begins as the primary.
+    Side {
+        East = "east",
+        West = "west",
+    }
+}
+
+impl Side {
+    pub fn other(self) -> Self {
+        if self == Self::East { Self::West } else { Self::East }
+    }
+}
+
+words! {
+    /// What a service does.
+    Duty {
+        Replicator = "replicator",
     }
 }
