@@ -200,7 +200,7 @@ impl Context {
         }
     }
 
-    /// Returns whether a revision comes from the old primary that this cluster has replaced in a failover (M19). Such a
+    /// Returns whether a revision comes from the old primary that this cluster has replaced as a standby (M19). Such a
     /// revision may be as recent as this cluster's own, but it stands for other keys.
     pub fn is_foreign(&self, revision: i64) -> bool {
         self.client().known_band().is_some_and(|band| revision::is_outside(revision, band))

@@ -328,12 +328,12 @@ impl Front {
         if client.is_standby() {
             client.renew_role().await?;
         }
-        if self.context.origin().is_some() && self.context.needs_adoption() {
-            self.adopt_again().await?;
+        if self.context.origin().is_none() {
+            self.context.ready().await?;
         }
-        self.context.ready().await?;
         try_join3(client.timestamp(), client.prepare_commands(), client.renew_role()).await?;
-        Ok(())
+        // Check after the renewal, because this gateway may have missed the cluster's whole time as a standby.
+        if self.context.needs_adoption() { self.adopt_again().await } else { Ok(()) }
     }
 
     /// The primary may have been in the middle of a restore or a reset, and its markers were copied with the keys.
