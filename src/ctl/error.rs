@@ -178,7 +178,7 @@ pub enum CtlError {
     #[error("the snapshot is not restored: {0}")]
     NotRestored(String),
     /// A command of `standby` is refused, or has stopped.
-    #[error("{0}{advice}", advice = if .0.may_pass() { "; repeat the command" } else { "" })]
+    #[error("{0}{advice}", advice = if matches!(.0, standby::Error::Failed(_)) { "; repeat the command" } else { "" })]
     Standby(#[from] standby::Error),
     /// A standby is no copy of its primary.
     #[error("the standby differs from its primary: copy anew by `raftyard ctl standby create --replace`")]
@@ -227,7 +227,7 @@ impl CtlError {
             Self::Unchanged(_) => "RY-CTL-081",
             Self::Snapshot { .. } => "RY-CTL-090",
             Self::NotRestored(_) => "RY-CTL-091",
-            Self::Standby(standby::Error::Failed(_) | standby::Error::Unreachable(_)) => "RY-CTL-101",
+            Self::Standby(standby::Error::Failed(_)) => "RY-CTL-101",
             Self::Standby(_) => "RY-CTL-100",
             Self::StandbyDiffers => "RY-CTL-102",
         })
@@ -304,7 +304,7 @@ impl CtlError {
             | Self::EvictionEnded(_) => STATUS_REFUSED,
             Self::Missing(_) => STATUS_MISSING,
             Self::Problems | Self::StandbyDiffers => STATUS_PROBLEMS,
-            Self::Standby(error) if error.may_pass() => STATUS_UNREACHABLE,
+            Self::Standby(standby::Error::Failed(_)) => STATUS_UNREACHABLE,
             Self::Standby(_) => STATUS_REFUSED,
             Self::Io(_) => STATUS_FAILED,
             Self::Client(error) => match error {

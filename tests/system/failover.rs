@@ -70,6 +70,9 @@ fn rights_that_come_later_are_a_problem_at_both_sites_and_stop_a_failover() {
         east.ctl(STORE, &["kv", "put", "shop/secret", "4711"]).unwrap();
         west.says(&["kv", "get", "shop/secret"], "4711").await;
 
+        let verified = parsed(&west.ctl(STORE, &[&source[..], &["verify", "--json"]].concat()).unwrap());
+        assert_eq!(verified["has_equal_rights"], false, "{verified}");
+
         east.cluster.stores[0].kill();
         drop(replicator);
         let refusal = west.ctl(STORE, &["standby", "failover", "--json"]).unwrap_err();
@@ -126,6 +129,30 @@ fn a_second_standby_follows_the_new_primary_by_its_remedy() {
         let _replicator = replicate(&north);
         says(&north, &["kv", "get", "balance"], "newer").await;
         assert!(north.ctl(&["kv", "put", "balance", "rival"]).unwrap_err().contains("is a standby"));
+    });
+}
+
+#[test]
+fn an_empty_cluster_at_the_address_of_the_primary_is_never_copied() {
+    run(async {
+        let site = || Cluster::start(transactional(1).hosted());
+        let (mut east, west) = tokio::join!(site(), site());
+        east.ctl(&["kv", "put", "a", "the only copy"]).unwrap();
+        west.ctl(&["standby", "create", &east.endpoints()[0]]).unwrap();
+        let mut replicator = replicate(&west);
+        replicator.wait_for("the replicator follows");
+        east.stores[0].kill();
+        std::fs::remove_dir_all(&east.stores[0].data_dir).unwrap();
+        east.stores[0].start();
+        east.ctl(&["init", "--timeout", "100"]).unwrap();
+
+        let (status, said) = replicator.end();
+        assert!(status.code() == Some(4) && said.contains("is now cluster"), "{said}");
+        let remedies = remedies_of_unfit(&west).await;
+        assert!(west.ctl(&["standby", "create", "--replace"]).unwrap_err().contains("is now cluster"));
+        follow(&west, &remedies[0]);
+        assert!(west.ctl(&["kv", "get", "a"]).unwrap().contains("the only copy"));
+        west.ctl(&["kv", "put", "a", "new"]).unwrap();
     });
 }
 

@@ -127,7 +127,7 @@ impl<'a> Clusters<'a> {
         match error {
             // The usual advice has `--pd`, which names the standby here.
             CtlError::Ask(AskError::Unreachable { source, .. }) => {
-                Error::Unreachable(format!("the primary at {address} cannot be reached: {source}; start its servers"))
+                Error::Failed(format!("the primary at {address} cannot be reached: {source}; start its servers"))
             }
             // A replicator runs for months, and its certificate may be away for a moment while it is renewed.
             CtlError::Certificate(_) if self.wanted.is_replicator() => Error::Failed(text),
@@ -169,11 +169,11 @@ impl<'a> Clusters<'a> {
         Ok(Survey { servers, primary_has_rights: theirs.enabled, standby_has_rights })
     }
 
-    /// Compares the policy with that of the primary that is connected.
-    pub(super) async fn has_equal_policy(&self) -> Result<bool, CtlError> {
+    /// Returns whether the policy equals that of the connected primary, and whether the switch of rights does.
+    pub(super) async fn compare_policy(&self) -> Result<(bool, bool), CtlError> {
         let primary = self.primary().admin;
         let (theirs, own) = try_join(policy(primary.auth_with_hashes()), policy(self.own.auth_with_hashes())).await?;
-        Ok(is_copy(&theirs, &own))
+        Ok((is_copy(&theirs, &own), theirs.enabled == own.enabled))
     }
 
     async fn copy(&self, Site { address, id, .. }: &Site) -> Result<(), Error> {

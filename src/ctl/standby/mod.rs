@@ -10,6 +10,7 @@ use overview::watches::HoldRow;
 use runtime::clock::{SystemWallClock, WallClock};
 use serde_json::json;
 use standby::{Options, Standby, Status, Verified};
+use types::StandbyFault;
 use types::range::HexKey;
 
 pub use self::args::StandbyArgs;
@@ -132,11 +133,11 @@ async fn show(admin: &AdminClient, clusters: &Clusters<'_>, output: Output) -> R
 
 async fn verify(standby: &Standby<'_>, clusters: &Clusters<'_>, output: Output) -> Result<(), CtlError> {
     let Verified { checkpoint, keys, differences, differing } = standby.verify().await?;
-    let has_equal_users = clusters.has_equal_policy().await?;
+    let (has_equal_users, has_equal_rights) = clusters.compare_policy().await?;
     let named = Vec::from_iter(differing.iter().map(|key| HexKey(key).to_string()));
     let answer = json!({
         "checkpoint": checkpoint.get(), "keys": keys, "differences": differences, "differing_keys": named,
-        "has_equal_users": has_equal_users,
+        "has_equal_users": has_equal_users, "has_equal_rights": has_equal_rights,
     });
     output.show(&answer, || {
         // The replicator copies the users every few seconds, and they have no checkpoint.
@@ -147,6 +148,10 @@ async fn verify(standby: &Standby<'_>, clusters: &Clusters<'_>, output: Output) 
             ("differences", differences.to_string()),
             ("differing keys", list(differing.iter().map(|key| output.keys.quote(key)))),
             ("users, roles and quotas", users.to_owned()),
+            (
+                "switch of rights",
+                if has_equal_rights { "equal" } else { "differs: see `raftyard ctl health`" }.to_owned(),
+            ),
         ])
     })?;
     if differences == 0 { Ok(()) } else { Err(CtlError::StandbyDiffers) }
@@ -160,10 +165,13 @@ async fn failover(
     output: Output,
     partial: bool,
 ) -> Result<(), CtlError> {
-    if admin.gc_state().await?.standby.is_some() {
+    if let Some(state) = admin.gc_state().await?.standby {
         standby.check_failover(partial).await?;
         let status = standby.status().await?;
-        standby.check_rights(status.as_ref().is_some_and(|it| it.primary_has_rights), clusters.has_rights().await?)?;
+        // The record changes only with a commit, and the fault is stored only from level 3 on.
+        let needs_rights =
+            status.as_ref().is_some_and(|it| it.needs_rights) || state.fault == Some(StandbyFault::RightsOff);
+        standby.check_rights(needs_rights, clusters.has_rights().await?)?;
         let loss = match status {
             Some(Status { address, checkpoint: Some(at), lag: Some(lag), .. }) => format!(
                 "This cluster has the writes of {} up to {}, which is {} ago. Later writes are lost.",

@@ -17,7 +17,7 @@ pub struct ClusterRole {
     pub caught_up: Timestamp,
     /// An earlier snapshot may have a part of a transaction (M10). It is `MAX` while the present has one.
     pub consistent_from: Timestamp,
-    /// The band of the cluster's timestamps. A cluster gets one at its first failover, and then always has one (M19).
+    /// The band of the cluster's timestamps. A cluster gets one at its first promotion, and then always has one (M19).
     pub band: Option<Band>,
     /// Why this standby is not fit to take over, as its replicator has last seen it (M20).
     pub fault: Option<StandbyFault>,

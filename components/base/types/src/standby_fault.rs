@@ -26,13 +26,15 @@ pub enum StandbyFault {
     HoldRemoved = 5,
     /// The standby has had a recovery after a lost quorum.
     StandbyRecovered = 6,
-    /// The primary has had such a recovery, or another cluster answers in its place.
-    PrimaryChanged = 7,
+    /// The primary has had such a recovery.
+    PrimaryRecovered = 7,
+    /// Another cluster answers at the primary's addresses.
+    PrimaryReplaced = 8,
     /// A switchover has begun to fence the primary, and has not ended.
-    Switching = 8,
-    /// A setting keeps the standby from being a copy, or a later release has found a fault that this one does not know.
+    Switching = 9,
+    /// A setting or a missing right stops the replicator, or a later release has found a fault that this one lacks.
     #[serde(other)]
-    Other = 9,
+    Other = 10,
 }
 
 impl StandbyFault {
@@ -40,14 +42,15 @@ impl StandbyFault {
     pub const PAGE: &str = "docs/reference/standby.md#the-standby-is-unfit";
 
     /// All faults, in the order of their numbers.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::RightsOff,
         Self::RightsOn,
         Self::UsersLate,
         Self::NeedsFullSync,
         Self::HoldRemoved,
         Self::StandbyRecovered,
-        Self::PrimaryChanged,
+        Self::PrimaryRecovered,
+        Self::PrimaryReplaced,
         Self::Switching,
         Self::Other,
     ];
@@ -84,9 +87,12 @@ impl StandbyFault {
         match self {
             Self::RightsOff => vec![Remedy::run("auth enable")],
             Self::RightsOn => vec![Remedy::run_if("auth disable", Condition::NotWanted), Remedy::inspect(Self::PAGE)],
-            Self::NeedsFullSync | Self::StandbyRecovered => vec![copy_anew, Remedy::inspect(Self::PAGE)],
-            Self::HoldRemoved => vec![Remedy::run("standby create"), Remedy::inspect(Self::PAGE)],
-            Self::PrimaryChanged => vec![failover(Condition::PrimaryLost), copy_anew, Remedy::inspect(Self::PAGE)],
+            // GC soon passes the checkpoint of a removed hold, so only a full sync is sure to work.
+            Self::NeedsFullSync | Self::HoldRemoved | Self::StandbyRecovered => {
+                vec![copy_anew, Remedy::inspect(Self::PAGE)]
+            }
+            Self::PrimaryRecovered => vec![failover(Condition::PrimaryLost), copy_anew, Remedy::inspect(Self::PAGE)],
+            Self::PrimaryReplaced => vec![failover(Condition::PrimaryLost), Remedy::inspect(Self::PAGE)],
             // A fenced primary is no primary, but it may have writes that the standby lacks.
             Self::Switching => vec![Remedy::run("standby switchover"), failover(Condition::LostForGood)],
             Self::UsersLate | Self::Other => vec![Remedy::inspect(Self::PAGE)],
@@ -95,7 +101,7 @@ impl StandbyFault {
 
     /// The step at the primary, if there is one. It must come before a failover.
     pub fn remedy_at_primary(self) -> Option<Remedy> {
-        (self == Self::PrimaryChanged).then(|| Remedy::run_if("standby fence", Condition::NotWanted))
+        (self == Self::PrimaryRecovered).then(|| Remedy::run_if("standby fence", Condition::NotWanted))
     }
 }
 
@@ -109,9 +115,10 @@ impl fmt::Display for StandbyFault {
             Self::NeedsFullSync => "the standby can no longer get the changes since its checkpoint",
             Self::HoldRemoved => "the standby's hold was removed at the primary, so the standby follows it no more",
             Self::StandbyRecovered => "a recovery of the standby may have lost copied keys",
-            Self::PrimaryChanged => {
-                "the primary has had a recovery or was replaced, so the standby may be the best copy that is left"
+            Self::PrimaryRecovered => {
+                "a recovery of the primary may have lost keys, so the standby may be the best copy that is left"
             }
+            Self::PrimaryReplaced => "another cluster answers at the primary's addresses",
             Self::Switching => "a switchover has stopped half way, so the primary may take no writes",
             Self::Other => "the replicator has stopped, and its log says why",
         })
@@ -134,6 +141,7 @@ mod tests {
     fn a_whole_primary_gets_no_rival() {
         let is_failover = |remedy: &Remedy| remedy.to_string().contains("standby failover");
         let with_failover = StandbyFault::ALL.into_iter().filter(|fault| fault.remedies().iter().any(is_failover));
-        assert_eq!(Vec::from_iter(with_failover), [StandbyFault::PrimaryChanged, StandbyFault::Switching]);
+        let expected = [StandbyFault::PrimaryRecovered, StandbyFault::PrimaryReplaced, StandbyFault::Switching];
+        assert_eq!(Vec::from_iter(with_failover), expected);
     }
 }

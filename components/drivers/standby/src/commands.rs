@@ -40,8 +40,9 @@ pub struct Status {
     pub address: String,
     /// The addresses of the primary's servers, as the replicator has last seen them.
     pub servers: Vec<String>,
-    /// Whether rights were on at the primary when the replicator last asked.
-    pub primary_has_rights: bool,
+    /// Whether rights were on at the primary when the replicator last asked, unless `create` has accepted a standby
+    /// without them.
+    pub needs_rights: bool,
     /// The id of the primary.
     pub primary: u64,
     /// The primary's timestamp of the last consistent state that the standby has had.
@@ -68,6 +69,14 @@ pub struct Verified {
     pub differing: Vec<Bytes>,
 }
 
+/// The choices of one `create`.
+#[derive(Clone, Copy)]
+struct Wanted<'a> {
+    address: &'a str,
+    replace: bool,
+    without_rights: bool,
+}
+
 impl Standby<'_> {
     /// Returns the state of the replication, or `None` in a primary, and in a standby that follows no primary.
     ///
@@ -82,7 +91,7 @@ impl Standby<'_> {
             lag: record.caught_up().map(|at| now.since(at)),
             is_consistent: record.torn.is_none(),
             servers: record.known.servers.split_terminator(',').map(str::to_owned).collect(),
-            primary_has_rights: record.known.has_rights,
+            needs_rights: record.known.has_rights && !record.without_rights,
             address: record.address,
             stopped: record.stopped,
         }))
@@ -97,10 +106,11 @@ impl Standby<'_> {
     pub async fn create(&self, address: &str, replace: bool) -> Result<()> {
         let primary = self.outside.connect(address).await?;
         let (known, has_rights) = self.survey(&primary).await?;
-        if known.has_rights && !has_rights && !self.options.without_rights {
+        let without_rights = known.has_rights && !has_rights;
+        if without_rights && !self.options.without_rights {
             return Err(Error::Refused(NEEDS_RIGHTS.to_owned()));
         }
-        self.follow(&primary, address, replace).await
+        self.follow(&primary, Wanted { address, replace, without_rights }).await
     }
 
     /// Like [`create`](Self::create), for the primary that this standby follows already. If that cluster has become the
@@ -111,13 +121,16 @@ impl Standby<'_> {
     pub async fn create_again(&self, replace: bool) -> Result<()> {
         let record = Record::needed(Record::newest(&self.own, self.own.role().await?).await?)?;
         let primary = self.connect(&record).await?;
+        let wanted = Wanted { address: &record.address, replace, without_rights: record.without_rights };
         match Record::newest(&primary, primary.role().await?).await?.filter(|it| it.primary.cluster != self.own.id.0) {
-            Some(theirs) => self.follow(&self.connect(&theirs).await?, &theirs.address, replace).await,
-            None => self.follow(&primary, &record.address, replace).await,
+            Some(theirs) => {
+                self.follow(&self.connect(&theirs).await?, Wanted { address: &theirs.address, ..wanted }).await
+            }
+            None => self.follow(&primary, wanted).await,
         }
     }
 
-    async fn follow(&self, primary: &Site, address: &str, replace: bool) -> Result<()> {
+    async fn follow(&self, primary: &Site, Wanted { address, replace, without_rights }: Wanted<'_>) -> Result<()> {
         let clocks = self.check_new_primary(primary).await?;
         let (own, lineage) = try_join(Lineage::of(&self.own), Lineage::of(primary)).await?;
         let (known, _) = self.survey(primary).await?;
@@ -132,7 +145,7 @@ impl Standby<'_> {
         let record = match owner.record().await? {
             Some(old) if is_kept(&old) => {
                 self.restore_hold(primary, &old).await?;
-                Record { address, known, ..old }
+                Record { address, known, without_rights, ..old }
             }
             // Check again: a client may have written between the first check and the new epoch.
             _ if !replace && self.has_keys().await? => {
@@ -152,6 +165,7 @@ impl Standby<'_> {
                     needs_full_sync: true,
                     stopped: None,
                     known,
+                    without_rights,
                     ..old
                 };
                 owner.tear(&mut record).await?;
@@ -210,18 +224,27 @@ impl Standby<'_> {
         Ok(false)
     }
 
-    /// Connects to the primary by the addresses in a record.
+    /// Connects to the primary by the addresses in a record. Fails if another cluster answers there.
     pub(crate) async fn connect(&self, record: &Record) -> Result<Site> {
         let Record { address, known, .. } = record;
         if known.servers.is_empty() || known.servers == *address || planted!("only-typed-address") {
-            return self.outside.connect(address).await;
+            return self.connect_at(address, record).await;
         }
-        match self.outside.connect(&known.servers).await {
-            Ok(primary) if primary.id.0 == record.primary.cluster => Ok(primary),
+        match self.connect_at(&known.servers, record).await {
+            Ok(primary) => Ok(primary),
             // All servers may have been replaced while no replicator ran. The address that a person has given may be a
             // name that leads to the new ones.
-            first => self.outside.connect(address).await.or(first),
+            Err(first) => self.connect_at(address, record).await.map_err(|_| first),
         }
+    }
+
+    async fn connect_at(&self, address: &str, record: &Record) -> Result<Site> {
+        let site = self.outside.connect(address).await?;
+        if record.primary.is_of(&site).await? {
+            return Ok(site);
+        }
+        let cause = format!("{address} is now cluster {}, and not the primary {}", site.id.0, record.primary.cluster);
+        Err(Error::unfit(StandbyFault::PrimaryReplaced, cause))
     }
 
     /// Connects to the primary that a record names. Fails if replication has stopped, or if either cluster was
@@ -236,11 +259,15 @@ impl Standby<'_> {
         // Check the primary before the reason of a stop. A recovery ends the primary's history too, but then the
         // standby may be the better copy.
         if Lineage::of(&primary).await? != record.primary {
-            return Err(primary_changed(record, &primary));
+            let fault = StandbyFault::PrimaryRecovered;
+            let fence = fault.remedy_at_primary().map(|step| step.at(primary.id));
+            let remedies = fence.into_iter().chain(fault.remedies()).collect();
+            return Err(Error::Unfit { fault, cause: fault.to_string(), remedies });
         }
         match record.stopped.as_deref() {
             Some(DESTROYS) => Err(Error::unfit(StandbyFault::Other, DESTROYS)),
-            Some(cause) => Err(Error::unfit(StandbyFault::NeedsFullSync, cause)),
+            // Release 0.5.0 has stored its advice after a colon, and that advice names a failover.
+            Some(cause) => Err(Error::unfit(StandbyFault::NeedsFullSync, cause.split(": ").next().unwrap_or(cause))),
             None if primary.client.lease_prefix() != self.own.client.lease_prefix() => {
                 Err(Error::unfit(StandbyFault::Other, OTHER_LEASE_PREFIX))
             }
@@ -288,17 +315,4 @@ impl Standby<'_> {
         theirs.end().await;
         Ok(Verified { keys: keys?, ..verified.into_inner() })
     }
-}
-
-/// Returns the error for a primary that is no longer the one which a record names.
-fn primary_changed(record: &Record, primary: &Site) -> Error {
-    let change = if primary.id.0 == record.primary.cluster {
-        "a recovery of the primary may have lost keys that this cluster has".to_owned()
-    } else {
-        format!("{} is now cluster {}, and not {}", primary.address, primary.id.0, record.primary.cluster)
-    };
-    let fault = StandbyFault::PrimaryChanged;
-    let fence = fault.remedy_at_primary().map(|step| step.at(primary.id));
-    let remedies = fence.into_iter().chain(fault.remedies()).collect();
-    Error::Unfit { fault, cause: format!("{change}, so this standby may be the best copy that is left"), remedies }
 }

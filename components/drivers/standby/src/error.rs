@@ -28,9 +28,6 @@ pub enum Error {
     /// Full disks have refused a write, which has had no effect. The text says what to do.
     #[error("{0}")]
     Full(String),
-    /// The primary, or one of its regions, has not answered for long. Another machine may still reach it.
-    #[error("{0}")]
-    Unreachable(String),
     /// Another try may succeed.
     #[error("{0}")]
     Failed(String),
@@ -44,9 +41,13 @@ impl Error {
         Self::Unfit { fault, cause: cause.into(), remedies: fault.remedies() }
     }
 
-    /// Returns whether another try may succeed without an operator's help.
-    pub fn may_pass(&self) -> bool {
-        matches!(self, Self::Unreachable(_) | Self::Failed(_))
+    /// Returns the fault that health shows when this error has ended a replicator, or `None` if it ends none.
+    pub(crate) fn fault(&self) -> Option<StandbyFault> {
+        match self {
+            Self::Unfit { fault, .. } => Some(*fault),
+            Self::Refused(_) => Some(StandbyFault::Other),
+            Self::Full(_) | Self::Failed(_) => None,
+        }
     }
 }
 

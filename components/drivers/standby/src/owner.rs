@@ -59,11 +59,26 @@ async fn swap(site: &Site, change: RoleChange) -> Result<ClusterRole> {
     Err(Error::Failed(format!("another replicator or command has taken cluster {} over", site.id.0)))
 }
 
-/// Makes a cluster a primary again that was fenced with `epoch`. Fails if it has another epoch.
-pub(crate) async fn undo_fence(site: &Site, epoch: Timestamp) -> Result<()> {
-    let role = site.role().await?.promoted(site.client.timestamp().await?);
-    swap(site, RoleChange { expected: epoch, role, above: None }).await?;
-    Ok(site.client.spread_epoch(role.epoch).await?)
+/// A request that makes a primary a standby.
+#[derive(Clone, Copy)]
+pub(crate) struct Fence {
+    /// The epoch that the cluster had as a primary.
+    pub(crate) expected: Timestamp,
+    pub(crate) epoch: Timestamp,
+}
+
+impl Fence {
+    /// Makes the cluster a primary again, unless somebody else has taken an epoch there. The request for the fence may
+    /// still be on its way. So the epoch that it expects is replaced too, and it then has no effect.
+    pub(crate) async fn undo(self, site: &Site) -> Result<()> {
+        for expected in [self.expected, self.epoch] {
+            let role = site.role().await?.promoted(site.client.timestamp().await?);
+            if site.client.change_role(RoleChange { expected, role, above: None }).await?.epoch == role.epoch {
+                return Ok(site.client.spread_epoch(role.epoch).await?);
+            }
+        }
+        Ok(())
+    }
 }
 
 impl<'a> Owner<'a> {
@@ -244,10 +259,10 @@ impl<'a> Owner<'a> {
     }
 
     /// Moves the TSO above a timestamp of the old primary, so that timestamps and fencing tokens keep rising. Also ends
-    /// the history, so that each watch cursor and etcd revision of the old primary is refused here (M16). With a
-    /// `band`, all later timestamps lie in that band (M19).
-    pub(crate) async fn begin_history(&self, above: Timestamp, band: Option<Band>) -> Result<()> {
-        self.renew(|role| ClusterRole { band: band.or(role.band), ..role }, Some(above)).await?;
+    /// the history, so that each watch cursor and etcd revision of the old primary is refused here (M16). All later
+    /// timestamps lie in `band`, so that the old primary's later revisions are refused too (M19).
+    pub(crate) async fn begin_history(&self, above: Timestamp, band: Band) -> Result<()> {
+        self.renew(|role| ClusterRole { band: Some(band), ..role }, Some(above)).await?;
         let client = self.site.client.under_epoch(self.role().epoch).adding_no_data();
         let adopt = |txn: Transaction| async move { etcd::adopt_standby(&txn, self.site.id).await };
         retry(|| client.transact_with(options(), adopt)).await

@@ -21,7 +21,7 @@ use types::{Band, ClusterRole, Growth, StandbyFault, Timestamp};
 use crate::commands::MAX_LEAD;
 use crate::compare::full_sync;
 use crate::error::{Error, Result, is_taken, retry};
-use crate::owner::{Owner, undo_fence};
+use crate::owner::{Fence, Owner};
 use crate::record::{Clocks, KEY, Known, Lineage, Record};
 use crate::run::Run;
 use crate::site::{Site, Standby};
@@ -84,6 +84,7 @@ impl Standby<'_> {
         self.restore_hold(&primary, &record).await?;
         let (known, has_rights) = self.survey(&primary).await?;
         self.check_rights(known.has_rights, has_rights)?;
+        let band = Band::after(known.band);
 
         self.tell("step 1 of 4: catching up");
         let run = Run::begin(self, Owner::claim(&self.own, role).await?, &primary, &record).await?;
@@ -91,7 +92,9 @@ impl Standby<'_> {
         let take_over = async {
             let old = run.beside(Box::pin(self.drain(&run, &primary, &fenced_with))).await?;
             self.tell("step 3 of 4: making the old primary a standby of this cluster");
-            run.owner.begin_history(primary.client.timestamp().await?, None).await?;
+            // The old primary's gateways may not have heard of the fence yet, and their watches then still report
+            // progress. The band tells those revisions apart, and before level 3 the margin does.
+            run.owner.begin_history(primary.client.timestamp().await?.plus(ClusterRole::LEASE), band).await?;
             Ok(old)
         };
         let old = match take_over.await {
@@ -108,7 +111,7 @@ impl Standby<'_> {
             own: record.primary,
             clocks: Clocks { primary: checkpoint.get(), own: theirs.get() },
             checkpoint: Some(checkpoint.get()),
-            known: Known { servers: self.own.address.clone(), has_rights, band: role.band },
+            known: Known { servers: self.own.address.clone(), has_rights, band: Some(band) },
             ..Record::default()
         };
         // This write uses the epoch that has fenced the old primary. So it fails if that cluster has changed its role
@@ -146,13 +149,8 @@ impl Standby<'_> {
     }
 
     /// Catches up, fences the primary, and applies its last changes. Returns the owner of the primary's new epoch.
-    /// `fenced_with` gets that epoch, unless the primary was fenced already.
-    async fn drain<'a>(
-        &self,
-        run: &Run<'_>,
-        primary: &'a Site,
-        fenced_with: &OnceLock<Timestamp>,
-    ) -> Result<Owner<'a>> {
+    /// `fenced_with` gets the request for the fence, unless the primary was fenced already.
+    async fn drain<'a>(&self, run: &Run<'_>, primary: &'a Site, fenced_with: &OnceLock<Fence>) -> Result<Owner<'a>> {
         let sets = run.open().await?;
         let watch = sets.watch.handle();
         let last = OnceLock::new();
@@ -167,7 +165,8 @@ impl Standby<'_> {
                 Owner::claim(primary, role).await?
             } else {
                 let epoch = primary.client.timestamp().await?;
-                Owner::claim_with(primary, role, *fenced_with.get_or_init(|| epoch)).await?
+                fenced_with.get_or_init(|| Fence { expected: role.epoch, epoch });
+                Owner::claim_with(primary, role, epoch).await?
             };
             // Ask for the last changes at once, because the clients wait. The watch itself stops before the keys of a
             // third cluster.
@@ -236,7 +235,7 @@ impl Standby<'_> {
         if record.is_some() || has_had_primary(role) {
             // Without a record, the old primary's band is unknown. It is most likely not this cluster's own.
             let band = record.as_ref().map_or(role.band.unwrap_or(Band::Upper), |it| Band::after(it.known.band));
-            owner.begin_history(self.above_old_primary(record.as_ref()).await?, Some(band)).await?;
+            owner.begin_history(self.above_old_primary(record.as_ref()).await?, band).await?;
         }
         owner.promote().await?;
         self.open_for_clients().await.map(|()| Some(checkpoint))
@@ -247,7 +246,7 @@ impl Standby<'_> {
         let now = self.own.client.timestamp().await?;
         let Some(record) = record else { return Ok(now.plus(ESTIMATE_MARGIN)) };
         let ask = async {
-            let primary = self.connect(record).await.ok().filter(|primary| primary.id.0 == record.primary.cluster)?;
+            let primary = self.connect(record).await.ok()?;
             try_join(primary.role(), async { Ok(primary.client.timestamp().await?) }).await.ok()
         };
         let host = self.own.client.host();
@@ -310,12 +309,10 @@ impl Standby<'_> {
 }
 
 /// Ends a switchover that the standby's full disks have stopped, and returns its error. A repeat would stop too, so the
-/// primary must serve again if this command has fenced it, with the epoch `fenced_with`.
-async fn give_up(primary: &Site, fenced_with: Option<Timestamp>, cause: &str) -> Result<Error> {
-    if let Some(epoch) = fenced_with
-        && primary.role().await?.epoch == epoch
-    {
-        undo_fence(primary, epoch).await?;
+/// primary must serve again if this command has sent a fence.
+async fn give_up(primary: &Site, fence: Option<Fence>, cause: &str) -> Result<Error> {
+    if let Some(fence) = fence {
+        fence.undo(primary).await?;
     }
     let state = if primary.role().await?.is_standby() {
         "the primary is fenced, and `raftyard ctl standby failover` there undoes that"

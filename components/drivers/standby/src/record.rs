@@ -31,6 +31,11 @@ impl Lineage {
         let (birth, recoveries) = try_join(site.client.birth(), site.client.recoveries(&KeyRange::all())).await?;
         Ok(Self { cluster: site.id.0, birth: birth.get(), recoveries })
     }
+
+    /// Returns whether `site` is this cluster, whatever recoveries it has had.
+    pub(crate) async fn is_of(self, site: &Site) -> Result<bool> {
+        Ok(self.cluster == site.id.0 && self.birth == site.client.birth().await?.get())
+    }
 }
 
 /// Marks a standby as *torn*: a copy that needs several transactions is under way, so the data may have only a part of
@@ -87,6 +92,9 @@ pub(crate) struct Record {
     pub(crate) needs_full_sync: bool,
     /// The reason why replication has stopped until an operator acts, if it has.
     pub(crate) stopped: Option<String>,
+    /// Whether a person has accepted at `create` that rights are on only at the primary.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) without_rights: bool,
     #[serde(flatten)]
     pub(crate) known: Known,
 }

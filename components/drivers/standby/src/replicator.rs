@@ -19,8 +19,6 @@ use crate::upkeep::REPORT_PERIOD;
 
 /// A replicator takes over when the owner of the epoch has sent no heartbeat to the coordinator for this time.
 const SILENCE: Duration = Duration::from_secs(10);
-/// A replicator that has given up its epoch pauses for this time, so that a spare one takes the epoch first.
-const SPARE_TIME: Duration = Duration::from_secs(3);
 
 const ANOTHER_OWNER: &str = "another replicator or command is at work, or was until a moment ago";
 
@@ -33,7 +31,7 @@ impl Standby<'_> {
         loop {
             match Box::pin(self.replicate_once(&mut epoch, &mut last_address)).await {
                 Ok(reason) => self.tell(&format!("the replicator waits: {reason}")),
-                Err(Error::Failed(cause) | Error::Unreachable(cause) | Error::Full(cause)) => {
+                Err(Error::Failed(cause) | Error::Full(cause)) => {
                     self.tell(&format!("the replicator begins again: {cause}"))
                 }
                 Err(refusal) => return refusal,
@@ -65,7 +63,7 @@ impl Standby<'_> {
             return Ok(ROLLS_BACK);
         }
         let outcome = Box::pin(self.run_once(role, &record, epoch)).await;
-        if let Err(Error::Unfit { fault, .. }) = outcome {
+        if let Some(fault) = outcome.as_ref().err().and_then(Error::fault) {
             // A command that has taken the epoch since then may have ended the fault.
             let present = self.own.role().await?;
             if present.epoch != role.epoch && present.epoch != *epoch {
@@ -79,6 +77,7 @@ impl Standby<'_> {
 
     /// Takes a new epoch, and follows the primary. `role` and `record` are the state that the caller has checked.
     async fn run_once(&self, role: ClusterRole, record: &Record, epoch: &mut Timestamp) -> Result<&'static str> {
+        // This check asks each region of the primary. So a replicator without a route leaves the epoch to a spare one.
         let primary = self.primary_of(record).await?;
         let theirs = primary.role().await?;
         if theirs.is_standby() {
@@ -96,14 +95,9 @@ impl Standby<'_> {
         };
         match run.beside(Box::pin(work)).await {
             Ok(()) => Ok("it has followed enough"),
-            // The route may be lost only from this machine.
-            Err(error @ Error::Unreachable(_)) if !planted!("cut-off-replicator-stays") => {
-                run.owner.release().await?;
-                self.own.client.host().sleep(SPARE_TIME).await;
-                Err(error)
-            }
-            // A recovery of the primary also ends its history and may lose its holds, but needs other advice.
-            Err(error @ Error::Unfit { .. }) => self.primary_of(&run.record()).await.and(Err(error)),
+            // A recovered primary shows first as a lost history or a lost hold, and a replaced one as a refusal. Both
+            // need other advice.
+            Err(error) if error.fault().is_some() => self.primary_of(&run.record()).await.and(Err(error)),
             Err(error) => Err(error),
         }
     }

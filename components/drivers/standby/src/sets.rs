@@ -29,8 +29,8 @@ use crate::site::{Site, Standby};
 /// The estimated memory of a change, without its key and its value.
 pub(crate) const CHANGE_BYTES: usize = 256;
 
-/// A replicator gives way to a spare one when the primary, or one of its regions, has not answered for this time. The
-/// time is longer than an election at the primary, and far below the lag that health reports.
+/// A replicator ends its run, and so gives way to a spare one, when the primary, or one of its regions, has not
+/// answered for this time. The time is longer than an election at the primary, and below the lag that health reports.
 pub(crate) const PRIMARY_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(crate) const DESTROYS: &str = "range deletes at the primary leave no trace, so the standby would keep their keys: \
@@ -143,8 +143,10 @@ impl<'a> Sets<'a> {
             return Ok(());
         };
         let now = self.client.host().now();
-        if now.since(*self.unanswered_since.get_or_insert(now)) >= PRIMARY_TIMEOUT {
-            return Err(Error::Unreachable(format!("at the primary, {stall}")));
+        if now.since(*self.unanswered_since.get_or_insert(now)) >= PRIMARY_TIMEOUT
+            && !planted!("cut-off-replicator-stays")
+        {
+            return Err(Error::Failed(format!("at the primary, {stall}")));
         }
         Ok(())
     }

@@ -76,17 +76,24 @@ impl Run<'_> {
         let host = self.owner.site.client.host();
         let mut answered_at = host.now();
         loop {
-            match self.look_after_hold().await {
+            // Take a timestamp even when there is no hold to renew. That keeps the client's estimate of the primary's
+            // time fresh, which the lag is computed from.
+            let outcome = match self.primary.client.timestamp().await {
+                Ok(_) => {
+                    answered_at = host.now();
+                    self.look_after_hold().await
+                }
+                Err(error) if host.now().since(answered_at) < PRIMARY_TIMEOUT => Err(error.into()),
+                Err(error) => return Err(Error::Failed(format!("the primary gives no timestamp: {error}"))),
+            };
+            match outcome {
+                Ok(()) => {}
                 Err(removal @ WatchError::HoldRemoved { .. }) => {
                     // A switchover removes the hold too. It has then taken the epoch, and this report fails.
                     self.owner.report().await?;
                     return Err(removal.into());
                 }
-                Err(WatchError::Failed(error)) if host.now().since(answered_at) >= PRIMARY_TIMEOUT => {
-                    return Err(Error::Unreachable(format!("the primary's coordinator does not answer: {error}")));
-                }
                 Err(error) => self.standby.tell(&format!("the hold at the primary is not renewed: {error}")),
-                Ok(()) => answered_at = host.now(),
             }
             self.pause(REPORT_PERIOD).await;
         }
@@ -95,9 +102,6 @@ impl Run<'_> {
     async fn look_after_hold(&self) -> Result<(), WatchError> {
         let client = &self.primary.client;
         let hold = self.standby.hold_of(self.owner.site);
-        // Take a timestamp even when there is no hold to renew. That keeps the client's estimate of the primary's time
-        // fresh, which the lag is computed from.
-        client.timestamp().await?;
         // Read the flag first, so that the timestamp is at least that of the progress.
         let has_progress = self.has_progress.swap(false, Ordering::Relaxed);
         let at = *self.held.lock();
@@ -127,10 +131,11 @@ impl Run<'_> {
         loop {
             match self.copy_policy().await {
                 Ok(of_rights) => (fault, copied_at) = (of_rights, host.now()),
-                Err(error) if error.may_pass() => self.standby.tell(&format!("the users are not copied: {error}")),
+                Err(Error::Failed(cause)) => self.standby.tell(&format!("the users are not copied: {cause}")),
                 Err(refusal) => return Err(refusal),
             }
-            if host.now().since(copied_at) >= MAX_POLICY_AGE {
+            // Missing rights are the worse fault, and a failover checks for them.
+            if host.now().since(copied_at) >= MAX_POLICY_AGE && fault != Some(StandbyFault::RightsOff) {
                 fault = Some(StandbyFault::UsersLate);
             }
             if self.owner.role().fault != Some(StandbyFault::Switching) {
@@ -147,7 +152,8 @@ impl Run<'_> {
     /// Renews the facts about the primary, and copies its policy. Returns the fault if the clusters' rights differ.
     async fn copy_policy(&self) -> Result<Option<StandbyFault>> {
         let (known, has_rights) = self.standby.survey(self.primary).await?;
-        let fault = StandbyFault::of_rights(known.has_rights, has_rights);
+        let is_accepted = |fault: &StandbyFault| *fault == StandbyFault::RightsOff && self.record().without_rights;
+        let fault = StandbyFault::of_rights(known.has_rights, has_rights).filter(|fault| !is_accepted(fault));
         *self.known.lock() = known;
         // Copy after the survey. The standby then has the user with root that its `auth enable` needs.
         self.standby.outside.copy_policy(self.primary).await?;

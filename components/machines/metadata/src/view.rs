@@ -365,10 +365,9 @@ impl<'a> View<'a> {
     }
 
     /// Returns the holds of this cluster's standby clusters, including the expired ones, which still show how far a
-    /// standby lags. If this cluster is a standby itself, the list is empty (M15).
+    /// standby lags (M15).
     pub fn standbys(&self) -> impl Iterator<Item = (&'a Bytes, &'a Barrier)> + use<'a> {
-        let is_primary = !self.safe_points().role.is_standby();
-        self.leader.meta.barriers.iter().filter(move |(name, _)| is_primary && is_standby(name))
+        self.leader.meta.barriers.iter().filter(|(name, _)| is_standby(name))
     }
 
     /// Returns the cluster's *birth*, or zero if it has none. The birth is a timestamp just below the cluster's first

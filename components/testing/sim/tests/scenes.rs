@@ -508,6 +508,8 @@ scenes! {
     both_sites_hear_of_a_fault: 0;
     // A stopped replicator advises a second primary, or a remedy is refused (M20).
     a_stopped_replicator_is_brought_back: 0;
+    // A remedy copies an empty cluster over the only copy (M12).
+    a_stranger_takes_the_address_of_the_primary: 0;
     // A restored replication record stops a standby (M12).
     a_restore_brings_a_record_back: 0;
     // A promoted standby serves half a restore, or forgets a reset (E9).

@@ -127,7 +127,7 @@ fn premise(remedy: &Remedy, condition: Condition) -> String {
         ["upgrade", ..] => "a way back to the earlier release is".to_owned(),
         ["standby", "create", ..] => "the standby's present data are".to_owned(),
         ["standby", "fence"] => "the primary's present data are".to_owned(),
-        ["standby", "failover", ..] => "the primary is".to_owned(),
+        ["standby", "failover", ..] => "the other site is".to_owned(),
         ["auth", "disable"] => "the standby's access control is".to_owned(),
         [] if matches!(remedy, Remedy::DeleteKeys { .. }) => "some keys are".to_owned(),
         [] => "its data are".to_owned(),

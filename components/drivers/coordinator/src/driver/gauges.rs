@@ -41,7 +41,7 @@ fn show_safe_points(metrics: &CoordinatorMetrics, view: Option<View<'_>>) {
     metrics.is_standby.set(role.is_standby().into());
     let own = role.is_standby().then_some(if role.caught_up == Timestamp::ZERO { role.since } else { role.caught_up });
     let copied = view.iter().flat_map(View::standbys).map(|(_, hold)| hold.at);
-    metrics.standby_lag.set(copied.chain(own).min().map_or(0, age));
+    metrics.standby_lag.set(own.or(copied.min()).map_or(0, age));
 }
 
 fn count_stores(metrics: &CoordinatorMetrics, view: Option<View<'_>>) {

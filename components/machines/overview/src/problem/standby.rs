@@ -15,9 +15,8 @@ const MAX_LAG_SECONDS: u64 = 60;
 const SILENT_SECONDS: u64 = 10;
 
 pub(super) fn find(poll: &Poll) -> Vec<Problem> {
-    let has_full_disk = poll.probes.answers.values().any(|answer| answer.disk_full);
     match poll.standby {
-        Some(standby) => unfit(standby).into_iter().chain(behind(standby, has_full_disk)).collect(),
+        Some(standby) => unfit(standby).into_iter().chain(behind(standby, poll)).collect(),
         None => standbys(poll).flat_map(|(id, hold)| [unfit_at(id, hold), behind_at(id, hold)]).flatten().collect(),
     }
 }
@@ -35,7 +34,7 @@ pub(super) fn notices(poll: &Poll) -> Vec<String> {
     )
 }
 
-/// Returns the standbys of a primary, each by its id and with its hold.
+/// Returns the standbys of this cluster, each by its id and with its hold.
 fn standbys(poll: &Poll) -> impl Iterator<Item = (&str, &HoldRow)> {
     poll.holds.iter().filter_map(|hold| Some((hold.standby()?, hold))).take(NAMED)
 }
@@ -71,7 +70,7 @@ fn lag_of(Standby { lag_seconds, is_consistent, .. }: Standby) -> Option<String>
     (lag > MAX_LAG_SECONDS).then(|| format!("This cluster is a standby, and is {} behind.", time(lag)))
 }
 
-fn behind(standby: Standby, has_full_disk: bool) -> Option<Problem> {
+fn behind(standby: Standby, poll: &Poll) -> Option<Problem> {
     let fault = fault_of(standby);
     // The lag is then a result of the fault, and a replicator that was started would only end again.
     if fault.is_some_and(|fault| !fault.lets_keys_pass()) {
@@ -80,25 +79,35 @@ fn behind(standby: Standby, has_full_disk: bool) -> Option<Problem> {
     // A failover is refused without a checkpoint, and while it would open all keys.
     let is_without_primary = standby.lag_seconds.is_none() && standby.is_consistent;
     let may_fail_over = is_without_primary || standby.lag_seconds.is_some() && fault != Some(StandbyFault::RightsOff);
+    // A fenced primary and its standby are both no primary. If each took over for that reason, there would be two. So
+    // the cluster that has the other one's hold gives way.
+    let only_if = if standbys(poll).next().is_some() { Condition::LostForGood } else { Condition::PrimaryLost };
     // A command may be at work until the standby is silent, and a switchover is about to make another primary.
-    let failover = (may_fail_over && is_silent(standby))
-        .then(|| Remedy::run_irreversible("standby failover", Condition::PrimaryLost));
+    let failover = (may_fail_over && is_silent(standby)).then(|| Remedy::run_irreversible("standby failover", only_if));
     let page = Remedy::inspect(Kind::StandbyBehind.page());
     if is_without_primary {
-        let text = "This cluster is a standby without a primary, and takes no writes. If a switchover has stopped, \
-            repeat it at the other cluster. `raftyard ctl standby create ADDRESS --replace` gives it a primary.";
+        let text = "This cluster is a standby without a primary, and takes no writes. If it has been fenced, \
+            run `raftyard ctl health` at the other cluster. `raftyard ctl standby create ADDRESS --replace` gives it a primary.";
         return Some(Problem::new(Kind::StandbyBehind, text.to_owned(), failover.into_iter().chain([page])));
     }
     let state = lag_of(standby)?;
     let (cause, steps) = if is_silent(standby) {
-        let steps = [Remedy::StartReplicator, Remedy::RepairSiteLink].into_iter().chain(failover);
+        let steps = [Remedy::StartReplicator, Remedy::RepairSiteLink].into_iter().chain(finish(poll)).chain(failover);
         (format!("No replicator has worked for {}.", time(standby.silent_seconds)), steps.collect())
-    } else if has_full_disk {
+    } else if poll.probes.answers.values().any(|answer| answer.disk_full) {
         ("Its disks are full: make space here, or delete the newest keys at the primary.".to_owned(), Vec::new())
     } else {
         ("If the replicator runs, wait for it, or check its log and the link to the primary.".to_owned(), Vec::new())
     };
     Some(Problem::new(Kind::StandbyBehind, format!("{state} {cause}"), steps))
+}
+
+/// Returns the end of an upgrade that waits only for the command. A replicator stops at a primary of a higher level,
+/// and a standby of a lower level may be unable to store that fault.
+fn finish(poll: &Poll) -> Option<Remedy> {
+    let upgrade = poll.upgrade.as_ref().filter(|upgrade| upgrade.level < upgrade.newest_level)?;
+    let is_ready = upgrade.stores.iter().all(|store| store.program_level >= Some(upgrade.newest_level));
+    is_ready.then(|| Remedy::run_irreversible("upgrade finish", Condition::NotWanted))
 }
 
 /// Returns a primary's problem about the fault of its standby `id`.

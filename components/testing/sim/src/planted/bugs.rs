@@ -793,7 +793,7 @@ bugs! {
         "The replicator asks only the server that `create` was given.",
         &[("scene", "a catch-up must end")];
     a_cut_off_replicator_that_stays: "cut-off-replicator-stays", "M11", Calm in a_replicator_loses_its_route,
-        "A replicator that reaches no store of the primary takes the epoch again at once.",
+        "A replicator that reaches no store of the primary goes on reporting, so its spare waits.",
         &[("scene", "a catch-up must end")];
     a_restored_record_that_stops_a_standby: "restored-record-stops-standby", "M12", Calm in a_restore_brings_a_record_back,
         "Each replication record among the changes counts as a change of the primary's role.",

@@ -154,14 +154,15 @@ pub(super) fn a_replicator_loses_its_route(stage: &mut StagedCluster<'_>) -> Pla
     })
 }
 
-/// Rights are turned on at the primary alone, and then the copy of the users fails for a while.
+/// Rights are turned on at the primary alone, and then the copy of the users fails for a while. In the end a person
+/// accepts a standby without rights.
 pub(super) fn both_sites_hear_of_a_fault(stage: &mut StagedCluster<'_>) -> Played {
     with_sites(stage, |sites| {
         let _replicator = sites.create()?;
         sites.both.setup.lock().has_rights = [true, false];
         sites.expect_fault(Some(StandbyFault::RightsOff))?;
         let status = sites.run("the status", |both| async move { both.at(1).status().await })?;
-        require(status.as_ref().is_some_and(|it| it.primary_has_rights), "a failover must know of the rights", status)?;
+        require(status.as_ref().is_some_and(|it| it.needs_rights), "a failover must know of the rights", status)?;
         let refused = sites.outcome("a switchover", |both| async move { both.at(1).switchover().await })?;
         let is_refused = matches!(refused, Err(standby::Error::Unfit { fault: StandbyFault::RightsOff, .. }));
         require(is_refused, "a switchover must not open all keys", refused)?;
@@ -171,6 +172,15 @@ pub(super) fn both_sites_hear_of_a_fault(stage: &mut StagedCluster<'_>) -> Playe
         sites.expect_fault(Some(StandbyFault::UsersLate))?;
         sites.both.setup.lock().has_rights = [true, true];
         sites.both.setup.lock().fails_policy = false;
+        sites.expect_fault(None)?;
+
+        sites.both.setup.lock().has_rights = [true, false];
+        sites.expect_fault(Some(StandbyFault::RightsOff))?;
+        sites.run("create", |both| async move {
+            let options = Options { without_rights: true, ..Options::default() };
+            standby::Standby::new(both.sites[1].clone(), &both, options).create("0", false).await
+        })?;
+        sites.pass(20 * SECOND)?;
         sites.expect_fault(None)
     })
 }
@@ -182,7 +192,7 @@ pub(super) fn a_stopped_replicator_is_brought_back(stage: &mut StagedCluster<'_>
         drop(sites.create()?);
         let remove_hold = |both: Both| async move { both.client(0).remove_hold("standby/2").await };
         sites.run("the removal", remove_hold)?;
-        follow_remedy(sites, StandbyFault::HoldRemoved, "standby create`")?;
+        follow_remedy(sites, StandbyFault::HoldRemoved)?;
 
         let end_history = |both: Both| async move {
             let client = both.client(0);
@@ -192,18 +202,34 @@ pub(super) fn a_stopped_replicator_is_brought_back(stage: &mut StagedCluster<'_>
                 .await
         };
         sites.run("the end of the history", end_history)?;
-        follow_remedy(sites, StandbyFault::NeedsFullSync, "standby create --replace`")
+        follow_remedy(sites, StandbyFault::NeedsFullSync)
     })
 }
 
-fn follow_remedy(sites: &mut Sites<'_>, fault: StandbyFault, command: &'static str) -> Played {
+fn follow_remedy(sites: &mut Sites<'_>, fault: StandbyFault) -> Played {
     let end = sites.outcome("a replicator", |both| async move { both.at(1).replicate().await })?.to_string();
-    require(end.contains(command) && !end.contains("failover"), "the advice must make no second primary", end)?;
+    require(
+        end.contains("standby create --replace`") && !end.contains("failover"),
+        "the advice must make no second primary",
+        end,
+    )?;
     sites.expect_fault(Some(fault))?;
-    sites.run("create", |both| async move { both.at(1).create_again(command.contains("--replace")).await })?;
+    sites.run("create", |both| async move { both.at(1).create_again(true).await })?;
     sites.expect_fault(None)?;
     let _replicator = sites.replicate(1, Options::default());
     sites.catch_up(1)
+}
+
+/// Another cluster answers at the primary's address. No command may copy from it unless a person names it.
+pub(super) fn a_stranger_takes_the_address_of_the_primary(stage: &mut StagedCluster<'_>) -> Played {
+    with_sites(stage, |sites| {
+        drop(sites.create()?);
+        sites.both.sites[0].id = types::ClusterId(3);
+        let end = sites.outcome("a replicator", |both| async move { both.at(1).replicate().await })?.to_string();
+        require(end.contains("failover") && !end.contains("--replace"), "the only copy must not be given up", end)?;
+        let refused = sites.outcome("create", |both| async move { both.at(1).create_again(true).await })?;
+        require(refused.is_err(), "a stranger must not be copied", refused)
+    })
 }
 
 /// A backup of a standby has a replication record that names its primary, and a restore brings that record back.

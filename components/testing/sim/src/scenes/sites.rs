@@ -55,7 +55,7 @@ impl Outside for Both {
         Box::pin(async move {
             self.client(0).host().sleep(self.connect_time).await;
             if self.setup.lock().lost.iter().any(|lost| lost == address) {
-                return Err(Error::Unreachable(format!("{address} cannot be reached")));
+                return Err(Error::Failed(format!("{address} cannot be reached")));
             }
             Ok(self.sites[usize::from(address.starts_with('1'))].clone())
         })

@@ -415,6 +415,10 @@ fn a_failover_is_listed_only_where_it_is_accepted_and_makes_no_second_primary() 
     assert_eq!(remedies(&standby_with(None, 60), Kind::StandbyBehind), silent);
     assert_eq!(acts(&standby_with(None, 1), Kind::StandbyBehind), "inspect", "the replicator hears the primary");
 
+    let upgrade = Some(crate::upgrade::Upgrade { level: 2, newest_level: 3, ..Default::default() });
+    let unfinished = remedies(&Poll { upgrade, ..standby_with(None, 60) }, Kind::StandbyBehind);
+    assert_eq!(unfinished[2]["args"], json!(["upgrade", "finish"]), "the primary may have the higher level");
+
     let open = standby_with(Some(StandbyFault::RightsOff), 60);
     assert_eq!(remedies(&open, Kind::StandbyUnfit), json!([{ "do": "run", "args": ["auth", "enable"] }]));
     assert_eq!(acts(&open, Kind::StandbyBehind), "start-replicator repair-site-link");
@@ -436,6 +440,15 @@ fn a_failover_is_listed_only_where_it_is_accepted_and_makes_no_second_primary() 
 }
 
 #[test]
+fn a_fenced_primary_takes_over_again_only_if_its_standby_is_lost() {
+    let standby = Some(Standby { lag_seconds: None, silent_seconds: 60, is_consistent: true, fault: None });
+    let name = "standby/7".to_owned();
+    let holds = vec![HoldRow { name, timestamp: 1, age_seconds: 99, left_seconds: 0, standby_fault: None }];
+    let listed = remedies(&Poll { standby, holds, ..collecting(|_, _| {}) }, Kind::StandbyBehind);
+    assert_eq!([&listed[0]["args"], &listed[0]["if"]], [&json!(["standby", "failover"]), &json!("lost-for-good")]);
+}
+
+#[test]
 fn a_primary_names_the_steps_at_its_unfit_standby() {
     let at_primary = |fault| {
         let standby_fault = Some(fault);
@@ -447,7 +460,7 @@ fn a_primary_names_the_steps_at_its_unfit_standby() {
         at_primary(StandbyFault::RightsOff),
         json!([{ "do": "run-at", "cluster": 7, "args": ["auth", "enable"] }])
     );
-    let recovered = at_primary(StandbyFault::PrimaryChanged);
+    let recovered = at_primary(StandbyFault::PrimaryRecovered);
     assert_eq!(recovered[0], json!({ "do": "run", "args": ["standby", "fence"], "if": "not-wanted" }));
     assert_eq!(recovered[1]["args"], json!(["standby", "create", "--replace"]));
     for fault in StandbyFault::ALL {
