@@ -37,9 +37,9 @@ const LOOK_PERIOD: Duration = Duration::from_millis(10);
 /// its leader.
 const MARGIN: Duration = Duration::from_secs(10);
 /// The margin above a mere estimate of that timestamp. A recovery after a lost quorum may have moved the old primary's
-/// TSO by a minute since the standby has last heard of it. With a lead of five minutes, the clock would never catch up
-/// (T17).
-const ESTIMATE_MARGIN: Duration = Duration::from_secs(120);
+/// TSO by a minute since the standby has last heard of it. The margins of failovers in a row add up, and the clock never
+/// catches up with a lead of five minutes (T17).
+const ESTIMATE_MARGIN: Duration = Duration::from_secs(90);
 /// How long a failover waits for a timestamp of the old primary.
 const OLD_PRIMARY_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -304,7 +304,8 @@ impl Standby<'_> {
             }
             Ok(())
         };
-        retry(|| client.transact(forget)).await
+        // A primary ignores its record, so the promotion has succeeded even if spent disks refuse this delete.
+        is_taken(retry(|| client.transact(forget)).await).map(drop)
     }
 }
 
