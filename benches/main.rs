@@ -12,8 +12,8 @@
 //! this build, such as that of `make release`; embedded stores stay those of this build).
 //! `RAFTYARD_BENCH_STORES` (the size of the model of `placement`, with 1,000 regions for
 //! each store). `--list` shows the ids, `--large` adds what takes minutes by itself. `--size=N` sets the keys of
-//! `bytes`, `garbage` and `sustained`, the regions of `walks`, the clients of `hot`, each server's clients in
-//! `scale-out`, and the milliseconds of a round trip in `distance`.
+//! `bytes`, `garbage`, `sustained` and `standby-memory`, the regions of `walks`, the clients of `hot`, each server's
+//! clients in `scale-out`, and the milliseconds of a round trip in `distance`.
 //!
 //! Reading order: [`harness`] (turns, load, CPU, table), [`sides`] (what is measured), [`targets`] (the ids).
 

@@ -46,18 +46,36 @@ impl Process {
     /// # Errors
     /// When a process does not end, or ends with an error.
     pub fn stop_all(mut processes: Vec<Self>) -> Result<(), String> {
-        processes.iter_mut().try_for_each(Self::check)?;
-        for process in &processes {
-            // SAFETY: the call takes numbers alone. The id is still the child's, because no wait has seen its end.
-            unsafe { libc::kill(process.child.id().cast_signed(), libc::SIGTERM) };
-        }
-        for mut process in processes {
-            wait::until("the stop of a process", STOP, || process.check().is_err())?;
-            if !process.child.wait().is_ok_and(|status| status.success()) {
-                return process.check();
-            }
-        }
+        processes.iter_mut().try_for_each(|process| process.signal(libc::SIGTERM))?;
+        processes.into_iter().try_for_each(|process| process.finish(STOP).map(drop))
+    }
+
+    /// Sends the process a signal.
+    ///
+    /// # Errors
+    /// As [`check`](Self::check).
+    pub fn signal(&mut self, signal: i32) -> Result<(), String> {
+        self.check()?;
+        // SAFETY: the call takes numbers alone. The id is still the child's, because no wait has seen its end.
+        unsafe { libc::kill(self.child.id().cast_signed(), signal) };
         Ok(())
+    }
+
+    /// Waits for the end of the process, and gives what it has printed.
+    ///
+    /// # Errors
+    /// When the process does not end within `limit`, or ends with an error.
+    pub fn finish(mut self, limit: Duration) -> Result<String, String> {
+        let what = format!("the end of {}", self.name);
+        wait::until(&what, limit, || !matches!(self.child.try_wait(), Ok(None)))?;
+        if !self.child.wait().is_ok_and(|status| status.success()) {
+            self.check()?;
+        }
+        Ok(self.printed())
+    }
+
+    fn printed(&self) -> String {
+        std::fs::read_to_string(&self.log).unwrap_or_default()
     }
 
     /// Checks that the process is still there.
@@ -66,7 +84,7 @@ impl Process {
     /// With the end of what it printed, when it has ended.
     pub fn check(&mut self) -> Result<(), String> {
         let Ok(Some(status)) = self.child.try_wait() else { return Ok(()) };
-        let text = std::fs::read_to_string(&self.log).unwrap_or_default();
+        let text = self.printed();
         let lines: Vec<&str> = text.lines().collect();
         Err(format!("{} has ended ({status}): {}", self.name, lines[lines.len().saturating_sub(5)..].join(" | ")))
     }

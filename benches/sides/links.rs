@@ -21,7 +21,7 @@ use transport::{
 };
 use types::{InstanceId, Peer, StoreId};
 
-use super::relay::relay;
+use super::relay::{Neighbours, relay};
 use crate::harness::wait;
 
 /// Longest that the first message may take.
@@ -106,7 +106,7 @@ impl Link {
         if !round_trip.is_zero() {
             let far = wire.block_on(TcpListener::bind("127.0.0.1:0")).map_err(words)?;
             let near = std::mem::replace(&mut address, far.local_addr().map_err(words)?.to_string());
-            wire.spawn(relay(far, near, round_trip, None));
+            wire.spawn(relay(far, near, round_trip, Neighbours::default()));
         }
         let link = Self { sender: start(&from, 1, address), arrived, _receiver: receiver, _runtimes: [from, to, wire] };
         wait::until("the first message", START, || {

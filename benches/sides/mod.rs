@@ -1,6 +1,7 @@
 //! Who is measured: stores that replicate, and the same work done by hand.
 
 pub mod batched;
+pub mod certificates;
 pub mod children;
 pub mod cluster;
 pub mod disks;
@@ -13,6 +14,7 @@ pub mod probed;
 pub mod raw;
 mod relay;
 pub mod service;
+pub mod site;
 pub mod stepped;
 pub mod written;
 

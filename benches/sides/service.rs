@@ -17,7 +17,7 @@ use types::KeyRange;
 use super::batched::Batched;
 use super::children::{Process, free_addresses};
 use super::etcd_client::{self, EtcdClient};
-use super::relay::relay;
+use super::relay::{Neighbours, relay};
 use super::{first_key, key};
 use crate::harness::clients::Client;
 use crate::harness::sample::REPLICAS;
@@ -173,7 +173,7 @@ impl Service {
         service.start_stores()?;
         for ((outside, (inside, _)), store) in service.relays.iter().zip(&service.addresses).zip(&service.processes) {
             let listener = runtime.block_on(TcpListener::bind(outside)).map_err(|error| error.to_string())?;
-            runtime.spawn(relay(listener, inside.clone(), round_trip, Some(store.for_what().1)));
+            runtime.spawn(relay(listener, inside.clone(), round_trip, Neighbours::of(store.for_what().1)));
         }
         let (security, body) = (Security::plain(), Bytes::from("{}"));
         service.await_service(|service| {

@@ -25,6 +25,7 @@ mod restart;
 mod rights;
 mod scale_out;
 mod snapshots;
+mod standby;
 mod storm;
 mod sustained;
 mod timestamps;
@@ -96,6 +97,7 @@ pub const ALL: &[Target] = &[
     Target { id: "ETCD", what: "etcd's protocol at our servers against etcd", measure: etcd::measure },
     Target { id: "SCALE-OUT", what: "the capacity of twelve servers against three", measure: scale_out::measure },
     Target { id: "DISTANCE", what: "round trips of operations between far servers", measure: distance::measure },
+    Target { id: "STANDBY", what: "a far standby: its lag, a switchover, and memory", measure: standby::measure },
     Target { id: "GARBAGE", what: "reads and disk space after many rewrites and deletes", measure: garbage::measure },
     Target { id: "TTL", what: "raw keys that expire: requests, and disk space afterwards", measure: expiry::measure },
     Target { id: "PLACEMENT", what: "placement against a model of a large cluster", measure: placement::measure },

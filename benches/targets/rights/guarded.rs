@@ -1,13 +1,12 @@
 //! One server with TLS, and a user with many grants.
 
-use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use bytes::Bytes;
 use client::admin::AdminClient;
 use client::{PdClient, PdConfig};
-use net::{CertificateFiles, Security};
+use net::Security;
 use rights::{Change, Key, Password, ROOT, Right, Scope, Secret};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
@@ -17,6 +16,7 @@ use types::seed::Rng;
 use crate::harness::options::Options;
 use crate::harness::wait;
 use crate::sides::batched::Batched;
+use crate::sides::certificates::{run_with, security};
 use crate::sides::children::{Process, free_addresses};
 use crate::sides::etcd_client::EtcdClient;
 use crate::sides::service::this_build;
@@ -51,14 +51,14 @@ impl Guarded {
     pub fn start(api: &'static str, options: &Options, runtime: &Runtime) -> Result<Self, String> {
         let directory = directory(options)?;
         let certificates = directory.path().join("certs");
-        run(&["cert", "create"], &certificates)?;
-        run(&["cert", "client", USER], &certificates)?;
+        run_with(&["cert", "create"], &certificates)?;
+        run_with(&["cert", "client", USER], &certificates)?;
         let addresses = free_addresses(3);
         let admin = AdminClient::new(addresses[..1].to_vec(), LIMIT).secured(security(&certificates)?);
         let user = security(&certificates.join(USER))?;
         let mut server = Self { api, processes: Vec::new(), addresses, admin, user, directory };
         server.restart(&[])?;
-        run(&["ctl", "--pd", &server.addresses[0], "init", "--timeout", "60"], &certificates)?;
+        run_with(&["ctl", "--pd", &server.addresses[0], "init", "--timeout", "60"], &certificates)?;
         for number in 0..GRANTS {
             // Only each second prefix, or the authorizer would merge them into one range.
             let prefix = |number: usize| KeyRange::prefix(first_key(2 * number));
@@ -140,16 +140,4 @@ impl Guarded {
         let channel = net::grpc::connect_lazily(&self.addresses[2], LIMIT, &self.user);
         Ok(EtcdClient::over([channel.ok_or("the address of the etcd port makes no sense")?].into(), 0))
     }
-}
-
-fn run(words: &[&str], certificates: &Path) -> Result<(), String> {
-    let output = Command::new(this_build()).args(words).arg("--certs-dir").arg(certificates).output();
-    let output = output.map_err(|error| format!("{words:?}: {error}"))?;
-    output.status.success().then_some(()).ok_or_else(|| String::from_utf8_lossy(&output.stderr).into_owned())
-}
-
-fn security(directory: &Path) -> Result<Security, String> {
-    let [ca, cert, key] = ["ca.pem", "client.pem", "client-key.pem"].map(|file| directory.join(file));
-    let files = CertificateFiles { ca, cert, key, allowed_names: Vec::new() };
-    Security::open(files, observe::discard_logger()).map_err(|error| error.to_string())
 }
