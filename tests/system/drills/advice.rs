@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use futures::future::join_all;
+use overview::problem::Kind;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -122,7 +123,6 @@ pub struct Problem {
 #[derive(Deserialize)]
 struct Entry {
     kind: String,
-    grave: bool,
     text: String,
     store_ids: Vec<u64>,
     /// The program of an earlier release names none.
@@ -177,11 +177,16 @@ pub async fn read(world: &World) -> Vec<Problem> {
     let mut entries =
         Vec::from_iter(healths.into_iter().flat_map(|(side, all)| all.into_iter().map(move |it| (side, it))));
     entries.retain(|(_, entry)| !IGNORED.contains(&entry.kind.as_str()));
-    entries.sort_by_key(|(side, entry)| (!entry.grave, *side != world.primary));
-    for (side, Entry { kind, text, store_ids, remedies, .. }) in entries {
+    entries.sort_by_key(|(side, entry)| (rank(&entry.kind), *side != world.primary));
+    for (side, Entry { kind, text, store_ids, remedies }) in entries {
         problems.push(Problem { side, source: Source::Health, kind, text, store_ids, remedies });
     }
     problems
+}
+
+/// Health lists the problems of one site in the order of their kinds. The same order merges those of two sites.
+fn rank(kind: &str) -> usize {
+    Kind::ALL.iter().position(|known| known.name() == kind).unwrap_or(usize::MAX)
 }
 
 fn exits(site: &Site) -> impl Iterator<Item = Problem> {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::clients::Clients;
 use super::judge::{Failure, Oracle};
 use super::site::Site;
+use super::words::Duty;
 use super::world::World;
 
 /// A comparison may fail for a passing cause, such as an election. It is tried so often, with this pause.
@@ -17,6 +18,12 @@ pub async fn check_keys(world: &World, clients: &Clients) -> Result<(), Failure>
     clients.audit(port).await.map_err(|lost| Failure::new(Oracle::NothingLost, "keys are lost", lost))?;
     if let Some(standby) = world.standby() {
         compare(standby, &["standby", "verify"], "the standby differs").await?;
+    }
+    for site in world.present() {
+        for folder in site.services_for(Duty::Backup).map(|backup| backup.folder()) {
+            let words = ["backup", "verify", folder.to_str().unwrap(), "--against-cluster"];
+            compare(site, &words, "a log backup differs").await?;
+        }
     }
     Ok(())
 }

@@ -73,6 +73,8 @@ struct Ledger {
 pub struct Clients {
     http: Http,
     clock: Clock,
+    /// With rights on: a client that may use no key.
+    stranger: Option<Http>,
     documents: u64,
     ledger: Arc<Mutex<Ledger>>,
     pub tenant: Option<Tenant>,
@@ -107,6 +109,7 @@ impl Clients {
         Self {
             http: equipment.http(),
             clock: equipment.clock,
+            stranger: plan.has(Feature::Rights).then(|| equipment.stranger()),
             documents: if plan.has(Feature::Young) { FEW_DOCUMENTS } else { DOCUMENTS },
             ledger: Arc::default(),
             tenant: Tenant::of(plan),
@@ -122,6 +125,16 @@ impl Clients {
     fn port(&self, turn: u64) -> String {
         let ports = &self.ledger.lock().unwrap().ports;
         ports[turn as usize % ports.len()].clone()
+    }
+
+    pub fn has_rights(&self) -> bool {
+        self.stranger.is_some()
+    }
+
+    /// Whether rights should be on, and the port gives a document to a user without any right.
+    pub async fn is_open_to_stranger(&self, port: &str) -> bool {
+        let Some(stranger) = &self.stranger else { return false };
+        stranger.post(port, "/v3/kv/range", json!({ "key": base64(document(0, 0).0) }).to_string()).await.is_ok()
     }
 
     pub async fn write_documents(&self) {

@@ -8,7 +8,6 @@ use types::seed::Rng;
 
 use super::acts::Actor;
 use super::advice::{self, Act, Problem, Source};
-use super::audit;
 use super::clients::Clients;
 use super::clock::Clock;
 use super::equipment::Equipment;
@@ -18,9 +17,11 @@ use super::judge::{Failure, Judge};
 use super::network::Network;
 use super::operator::{Choice, Operator};
 use super::plan::{Event, Plan};
-use super::survey::{Survey, View};
+use super::survey::{OPEN_STANDBY, Survey, View};
+use super::tasks::Tasks;
 use super::words::{Feature, Side};
 use super::world::World;
+use super::{audit, outages};
 use crate::support::wait::until;
 
 /// The pause between two looks at the cluster.
@@ -49,6 +50,7 @@ struct Drill<'a> {
     survey: Survey,
     /// One for each site, from the first fault on.
     strikers: Vec<Striker>,
+    tasks: Tasks,
     judge: Judge,
     outcome: Outcome,
     /// What the story has told last of the problems and of the flaws, without the numbers.
@@ -66,6 +68,7 @@ pub async fn play(plan: &Plan, network: Network, speed: u32) -> Outcome {
         world: World::found(plan, equipment).await,
         survey: Survey::default(),
         strikers: Vec::new(),
+        tasks: Tasks::new(Rng::new(plan.seed)),
         judge: Judge::default(),
         outcome: Outcome::default(),
         told: BTreeSet::new(),
@@ -103,10 +106,11 @@ impl Drill<'_> {
             self.world.supervise();
             let view = self.survey.look(&mut self.world, &self.clients).await;
             let problems = advice::read(&self.world).await;
-            // An eviction during a pause is the operator's first problem.
+            // An eviction during a pause, and rights at only one site, are the operator's first problems.
             let findings = Vec::from_iter(view.flaws.iter().chain(&view.doubts));
-            let is_planned = |it: &Problem| it.kind == "eviction-stalled";
-            if findings.is_empty() && problems.iter().all(is_planned) {
+            let is_open = findings == [OPEN_STANDBY];
+            let is_planned = |it: &Problem| it.kind == "eviction-stalled" || (is_open && it.kind == "standby-unfit");
+            if (findings.is_empty() || is_open) && problems.iter().all(is_planned) {
                 return Ok(view);
             }
             self.world.clock.sleep(PAUSE).await;
@@ -144,9 +148,13 @@ impl Drill<'_> {
             let problems = advice::read(&self.world).await;
             self.tell(&view, &problems);
             if self.judge.note_view(&view, &problems, &self.world)? && events.peek().is_none() {
-                audit::check_keys(&self.world, &self.clients).await?;
-                clock.tell("PASSED: the cluster is whole, and has all keys");
-                return Ok(());
+                if !self.tasks.resume(&mut self.world).await? {
+                    audit::check_keys(&self.world, &self.clients).await?;
+                    clock.tell("PASSED: the cluster is whole, and has all keys");
+                    return Ok(());
+                }
+                self.judge.note_fault(clock.now());
+                continue;
             }
 
             if let Some(tenant) = tenant.as_ref().filter(|_| !self.world[self.world.primary].is_lost()) {
@@ -158,8 +166,9 @@ impl Drill<'_> {
             let waits = choices.iter().filter(|choice| matches!(choice.act, Act::Wait { .. }));
             self.outcome.acts.extend(waits.map(|choice| choice.act.name().to_owned()));
             self.judge.note_choices(&choices, is_early, clock.now())?;
-            if let Some(choice) = operator.next(&choices, clock.now()) {
-                self.act(choice, &view, first_fault).await?;
+            match operator.next(&choices, clock.now()) {
+                Some(choice) => self.act(choice, &view, first_fault).await?,
+                None => self.tasks.follow_failover(&mut self.world, &view).await,
             }
             match self.judge.check_progress(&problems, clock.now()) {
                 // Only a backup brings such keys back.
@@ -178,6 +187,9 @@ impl Drill<'_> {
                 let striker = &mut self.strikers[side as usize];
                 striker.strike(fault, victim, &mut self.world[side], &self.clients, &view[side]).await;
             }
+            Event::Site(fault, side) => outages::strike_site(fault, side, &mut self.world).await,
+            Event::Service(fault, duty) => outages::strike_service(fault, duty, &mut self.world),
+            Event::Task(task) => self.tasks.begin(task, &mut self.world).await,
         }
     }
 

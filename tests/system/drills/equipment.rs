@@ -17,6 +17,9 @@ use crate::support::process::{Process, this_version};
 /// The name in the certificate of the operator, the application and the probe.
 pub const OPERATOR: &str = "operator";
 
+/// A user without any right.
+pub const STRANGER: &str = "stranger";
+
 /// A certificate with this name is a server's, and so has all rights.
 const SERVER: &str = "raftyard";
 
@@ -49,6 +52,12 @@ impl Equipment {
     /// A client with the operator's certificate.
     pub fn http(&self) -> Http {
         Http::new(self.operator.as_ref().map_or_else(Security::plain, open))
+    }
+
+    /// A client with the stranger's certificate. The drill must have TLS.
+    pub fn stranger(&self) -> Http {
+        let authority = self.authority.as_ref().expect("rights need TLS");
+        Http::new(open(&authority.issue(&self.dir, STRANGER, |_| {})))
     }
 
     /// Issues a server's certificate for a host, if the drill has TLS. The files begin with `name`.

@@ -47,10 +47,12 @@ impl Facts<'_> {
         self.is_partner_lost(site) || (is_partner_standby && self.world.outdated != Some(site.side))
     }
 
-    /// The operator wants the standby. After a recovery, either site's data may go.
+    /// The operator wants the standby, the log backups and the rights. After a recovery, either site's data may go.
     fn is_not_wanted(&self, site: &Site, act: &Act) -> bool {
         match act.words()[..] {
             _ if gives_up_standby(act) => self.is_partner_lost(site),
+            ["hold", "remove", name] if name.starts_with("backup") => false,
+            ["auth", "disable", ..] => !self.clients.has_rights(),
             ["standby", "create", ..] => self.view[site.side.other()].role == Some(Role::Primary),
             ["standby", "fence", ..] => site.is_recovered && !self.is_partner_lost(site),
             _ => matches!(act, Act::DeleteKeys { .. }) || self.clients.has_junk(""),

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use super::equipment::{OPERATOR, STRANGER};
 use super::machine::State;
 use super::plan::Plan;
 use super::site::Site;
@@ -19,7 +20,7 @@ const SLOW_STEP_TIMEOUT: &str = "30s";
 /// Each site has so many hosts for replicators. Two faults leave one of them.
 const REPLICATOR_HOSTS: usize = 3;
 
-/// The primary gets all features.
+/// The primary gets all features. A standby that exists already gets only its own log backup.
 pub async fn turn_on(feature: Feature, plan: &Plan, world: &mut World) {
     let site = &mut world[Side::East];
     match feature {
@@ -37,6 +38,11 @@ pub async fn turn_on(feature: Feature, plan: &Plan, world: &mut World) {
             }
         }
         Feature::Standby => set_up_standby(plan, world).await,
+        Feature::LogBackup => world.sites.iter_mut().for_each(|site| site.add_service(Duty::Backup).start()),
+        Feature::Rights => {
+            add_user(site, &[STRANGER]).await;
+            enable_rights(site).await;
+        }
         Feature::Young | Feature::AnyRemedy | Feature::SpareReplicator => {}
         Feature::TidyTenant | Feature::AskingTenant | Feature::IdleTenant => {}
     }
@@ -56,11 +62,28 @@ async fn shorten_down_time(site: &Site) {
     site.insist(&["config", "set", "max-store-down-time", &format!("{}s", DOWN_TIME.as_secs())]).await;
 }
 
+async fn add_user(site: &Site, arguments: &[&str]) {
+    let add = async || match site.ctl(&[&["user", "add"], arguments].concat()).await {
+        // An earlier try has failed after it had made its change.
+        Err(said) if !said.contains("exists") => Err(said),
+        _ => Ok(()),
+    };
+    until("the user is added", add).await;
+}
+
+async fn enable_rights(site: &Site) {
+    add_user(site, &[OPERATOR, "--role", "root"]).await;
+    site.insist(&["auth", "enable"]).await;
+}
+
 /// Founds the second site, and waits for the end of its full sync.
 async fn set_up_standby(plan: &Plan, world: &mut World) {
     let west = Site::found(plan, Side::West, Rc::clone(&world.equipment)).await;
     if plan.has(Feature::Late) {
         shorten_down_time(&west).await;
+    }
+    if plan.features.iter().take_while(|feature| **feature != Feature::Standby).any(|it| *it == Feature::Rights) {
+        enable_rights(&west).await;
     }
     west.insist(&["standby", "create", &world[Side::East].machines[0].process.address]).await;
     world.sites.push(west);
@@ -75,6 +98,7 @@ async fn set_up_standby(plan: &Plan, world: &mut World) {
         }
     }
     until("the full sync ends", async || {
+        world.supervise();
         world.clock.sleep(Duration::from_secs(2)).await;
         world[Side::West].ctl(&["standby", "verify"]).await
     })

@@ -30,7 +30,8 @@ const EXITS: u32 = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Oracle {
-    /// Nothing that was acknowledged is lost, beyond what an accepted recovery or failover has named.
+    /// Nothing that was acknowledged is lost, beyond what an accepted recovery or failover has named. A denied key
+    /// stays denied.
     NothingLost,
     /// In the end the probe passes and health is green, and both stay so.
     WholeEnd,
@@ -158,9 +159,12 @@ impl Judge {
             return Err(Failure::new(Oracle::NothingLost, "a read is wrong", wrong));
         }
         // An old primary that has just returned is one until the manual's steps have fenced it. No client uses it.
-        let valid = world.present().filter(|site| world.outdated != Some(site.side)).map(|site| &view[site.side]);
-        if valid.filter(|sight| sight.role == Some(Role::Primary)).count() > 1 {
+        let mut valid = world.present().filter(|site| world.outdated != Some(site.side)).map(|site| &view[site.side]);
+        if valid.clone().filter(|sight| sight.role == Some(Role::Primary)).count() > 1 {
             return Err(Failure::new(Oracle::NoHarm, "both sites are primaries", ""));
+        }
+        if let Some(machine) = valid.find_map(|sight| sight.open_to_stranger.as_ref()) {
+            return Err(Failure::new(Oracle::NothingLost, "a user without rights reads a key", machine));
         }
         self.check_zones(&view[Side::East], &world[Side::East])?;
         self.last_view = view.clone();

@@ -10,7 +10,7 @@
 //! times as fast as the real ones.
 //!
 //! Reading order: [`plan`] with its [`words`], [`drill`], [`judge`], then [`operator`], [`probe`], [`faults`] and
-//! [`tenant`]. For two sites: [`world`] and [`survey`].
+//! [`tenant`]. For two sites: [`world`], [`survey`], [`outages`] and [`tasks`].
 
 mod acts;
 mod advice;
@@ -28,8 +28,10 @@ mod http;
 mod job;
 mod judge;
 mod machine;
+mod markers;
 mod network;
 mod operator;
+mod outages;
 mod plan;
 mod probe;
 mod series;
@@ -37,6 +39,7 @@ mod service;
 mod site;
 mod supervisor;
 mod survey;
+mod tasks;
 mod tenant;
 mod words;
 mod world;
@@ -102,20 +105,37 @@ fn a_tenant_gets_out_of_its_full_quota_while_a_server_is_stopped() {
     must_pass("seed=6 servers=--- young tidy-tenant stopped@coordinator");
 }
 
+#[test]
+fn a_standby_gets_its_late_rights_and_takes_over_from_a_dead_site() {
+    must_pass("seed=7 servers=- west=- young standby rights dead@east");
+}
+
 /// Plays the plan in `DRILL_PLAN`, or else a series of fresh seeds.
 #[test]
 #[ignore = "make drills runs it"]
 fn on_request() {
     let Ok(line) = env::var("DRILL_PLAN") else { return play_series() };
+    let line = line.parse().map_or(line, |seed| plans_of(seed)[0].to_string());
     let outcome = play(&line, number("DRILL_SPEED").unwrap_or(SPEED)).expect("the drills need root, `ip` and `mount`");
     println!("{}{}", series::OUTCOME, serde_json::to_string(&outcome).unwrap());
     assert_eq!(outcome.failure, None);
 }
 
+/// What a series plays for a seed. Without `DRILL_SITES` a third of the plans has two sites, and the seeds of each kind
+/// are still successive.
+fn plans_of(seed: u64) -> Vec<Plan> {
+    match number("DRILL_SITES") {
+        None if seed.is_multiple_of(2) => vec![draw::one_site(seed), draw::two_sites(seed / 2)],
+        None | Some(1) => vec![draw::one_site(seed)],
+        Some(2) => vec![draw::two_sites(seed)],
+        Some(other) => panic!("a drill has 1 or 2 sites, and not {other}"),
+    }
+}
+
 fn play_series() {
     let (began, minutes) = (Instant::now(), number("DRILL_MINUTES").unwrap_or(u64::MAX));
     let runs = number("DRILL_RUNS").or(number("DRILL_MINUTES").map(|_| u64::MAX)).unwrap_or(1);
-    let plans = (seed()..).map(draw::one_site).take(runs as usize);
+    let plans = (seed()..).flat_map(plans_of).take(runs as usize);
     let plans = plans.take_while(|_| began.elapsed().as_secs() / 60 < minutes);
     let jobs = number("DRILL_JOBS").unwrap_or(1) as usize;
     let stories = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("drills");

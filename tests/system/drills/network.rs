@@ -92,4 +92,11 @@ impl Host {
         self.0.namespace.do_now("ip link set eth0 down");
         self.0.is_up.set(false);
     }
+
+    /// Brings the host back, with the cuts that it has had.
+    pub fn plug_in(&self) {
+        self.0.namespace.do_now("ip link set eth0 up");
+        self.0.is_up.set(true);
+        self.0.unreachable.borrow().iter().for_each(|address| self.0.misdirect(address));
+    }
 }

@@ -6,19 +6,32 @@
 //!
 //! Here four servers stand in the zones a, b, c and c. The schedulers are paused, and then the isolation level is set.
 //! A bit flips at a zone's only store, and then the machine of another store dies. A server without a zone is a `-`.
+//!
+//! ```text
+//! seed=18 servers=- west=--- standby rights stopped@west:follower killed-switchover dead@east
+//! ```
+//!
+//! Here the first site, east, gets a standby of three servers in the west. Rights then come on in the east. A server in
+//! the west is stopped, a switchover is killed half way, and the whole east dies.
 
 use std::fmt;
 use std::str::FromStr;
 
 use super::draw;
-use super::words::{Fault, Feature, Side, Victim};
+use super::words::{Duty, Fault, Feature, ServiceFault, Side, SiteFault, Task, Victim};
 
 /// One server, servers without zones, even zones and uneven zones.
 pub const LAYOUTS: [&str; 8] = ["-", "---", "---", "----", "-----", "abc", "abcc", "abbcc"];
 
+/// A seed with this ending gives a plan of two sites.
+const TWO_SITES: &str = "+standby";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
     Machines(Fault, Side, Victim),
+    Site(SiteFault, Side),
+    Service(ServiceFault, Duty),
+    Task(Task),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -41,7 +54,7 @@ pub fn zones(layout: &str) -> Vec<Option<char>> {
 impl Plan {
     /// The word from which a drawn plan is drawn again.
     pub fn name(&self) -> String {
-        self.seed.to_string()
+        format!("{}{}", self.seed, if self.has(Feature::Standby) { TWO_SITES } else { "" })
     }
 
     /// Whether the first site has only one server.
@@ -63,14 +76,30 @@ impl Plan {
     }
 
     pub fn has_tls(&self) -> bool {
-        self.has_fault(Fault::MissingCertificate)
+        let hits_service = |event: &Event| matches!(event, Event::Service(ServiceFault::MissingCertificate, _));
+        self.has(Feature::Rights) || self.has_fault(Fault::MissingCertificate) || self.events.iter().any(hits_service)
     }
 }
 
 impl Event {
+    /// The feature without which the event has no victim.
+    fn needs(self) -> Option<Feature> {
+        match self {
+            Self::Machines(_, Side::East, _) => None,
+            Self::Service(_, Duty::Backup) => Some(Feature::LogBackup),
+            _ => Some(Feature::Standby),
+        }
+    }
+
     fn parse(fault: &str, victim: &str) -> Result<Self, String> {
-        let (side, victim) = victim.split_once(':').unwrap_or((Side::East.word(), victim));
-        Ok(Self::Machines(fault.parse()?, side.parse()?, victim.parse()?))
+        Ok(if let Ok(side) = victim.parse() {
+            Self::Site(fault.parse()?, side)
+        } else if let Ok(duty) = victim.parse() {
+            Self::Service(fault.parse()?, duty)
+        } else {
+            let (side, victim) = victim.split_once(':').unwrap_or((Side::East.word(), victim));
+            Self::Machines(fault.parse()?, side.parse()?, victim.parse()?)
+        })
     }
 }
 
@@ -79,6 +108,9 @@ impl fmt::Display for Event {
         match self {
             Self::Machines(fault, Side::East, victim) => write!(f, "{}@{}", fault.word(), victim.word()),
             Self::Machines(fault, side, victim) => write!(f, "{}@{}:{}", fault.word(), side.word(), victim.word()),
+            Self::Site(fault, side) => write!(f, "{}@{}", fault.word(), side.word()),
+            Self::Service(fault, duty) => write!(f, "{}@{}", fault.word(), duty.word()),
+            Self::Task(task) => f.write_str(task.word()),
         }
     }
 }
@@ -106,6 +138,8 @@ impl FromStr for Plan {
     fn from_str(line: &str) -> Result<Self, String> {
         if let Ok(seed) = line.parse() {
             return Ok(draw::one_site(seed));
+        } else if let Some(Ok(seed)) = line.strip_suffix(TWO_SITES).map(str::parse) {
+            return Ok(draw::two_sites(seed));
         }
         let mut plan = Self { east: zones("---"), ..Self::default() };
         for word in line.split_whitespace() {
@@ -117,6 +151,8 @@ impl FromStr for Plan {
                 plan.west = parse_layout(layout)?;
             } else if let Some((fault, victim)) = word.split_once('@') {
                 plan.events.push(Event::parse(fault, victim)?);
+            } else if let Ok(task) = word.parse() {
+                plan.events.push(Event::Task(task));
             } else {
                 plan.features.push(word.parse()?);
             }
@@ -124,13 +160,16 @@ impl FromStr for Plan {
         if plan.has(Feature::Standby) == plan.west.is_empty() {
             return Err("a second site needs both `west=` and the feature `standby`".to_owned());
         }
-        Ok(plan)
+        match plan.events.iter().find_map(|event| Some((event, event.needs().filter(|it| !plan.has(*it))?))) {
+            Some((event, feature)) => Err(format!("{event} needs the feature `{}`", feature.word())),
+            None => Ok(plan),
+        }
     }
 }
 
 #[test]
 fn each_plan_is_read_back_from_its_line_and_from_its_name() {
-    for plan in (0..2000).map(draw::one_site) {
+    for plan in (0..2000).flat_map(|seed| [draw::one_site(seed), draw::two_sites(seed)]) {
         assert_eq!(plan.name().parse().as_ref(), Ok(&plan));
         assert_eq!(plan.to_string().parse(), Ok(plan));
     }
@@ -140,5 +179,6 @@ fn each_plan_is_read_back_from_its_line_and_from_its_name() {
 fn a_wrong_line_is_explained() {
     let error = |line: &str| line.parse::<Plan>().unwrap_err();
     assert!(error("servers=--- dead@nobody").contains("coordinator, follower"));
-    assert!(error("west=- dead@all").contains("needs both"));
+    assert!(error("servers=--- dead@replicator").contains("needs the feature `standby`"));
+    assert!(error("west=- dead@east").contains("needs both"));
 }

@@ -49,6 +49,8 @@ pub struct Sight {
     pub flaws: Vec<String>,
     /// A read that has given a wrong answer.
     pub wrong_answer: Option<String>,
+    /// The name of a machine that has given a key to a user without any right.
+    pub open_to_stranger: Option<String>,
 }
 
 impl Sight {
@@ -71,7 +73,9 @@ pub async fn look(site: &mut Site, expected: Role, clients: &Clients, turn: u64)
     let places = Vec::from_iter((0..site.machines.len()).filter(|place| site.machines[*place].is_in_use()));
     let visits = places.iter().map(async |place| {
         let machine = &site.machines[*place];
-        tokio::join!(ask_store(site, machine), use_port(clients, machine, expected, turn))
+        let is_open =
+            async { machine.state == State::Running && clients.is_open_to_stranger(&machine.etcd_address).await };
+        tokio::join!(ask_store(site, machine), use_port(clients, machine, expected, turn), is_open)
     });
     let (visits, gc_state) = tokio::join!(join_all(visits), site.ask("/pd/api/v1/gc/safepoint"));
 
@@ -81,12 +85,15 @@ pub async fn look(site: &mut Site, expected: Role, clients: &Clients, turn: u64)
         sight.has_standby_hold = state["service_gc_safe_points"].to_string().contains("standby/");
     }
     let mut reports = Vec::new();
-    for (place, (report, service)) in places.into_iter().zip(visits) {
+    for (place, (report, service, is_open)) in places.into_iter().zip(visits) {
         let machine = &mut site.machines[place];
         match service {
             Ok(Ok(())) => sight.serving.extend((expected == Role::Primary).then_some(place)),
             Ok(Err(wrong)) => sight.wrong_answer = Some(format!("at {}, {wrong}", machine.name())),
             Err(error) => sight.flaws.push(format!("{} does not serve: {error}", machine.name())),
+        }
+        if is_open {
+            sight.open_to_stranger = Some(machine.name().to_owned());
         }
         let damage = damage(machine);
         sight.flaws.extend(damage.map(|damage| format!("{} has {damage}", machine.name())));

@@ -1,7 +1,9 @@
-//! A replicator: `ctl` as a service under its supervisor, on a host of its own.
+//! A replicator or a log backup: `ctl` as a service under its supervisor, on a host of its own.
 
 use std::fs::{self, File};
+use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
+use std::process::ExitStatus;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -45,18 +47,24 @@ impl Service {
         !matches!(self.state, State::Spare | State::Dead)
     }
 
+    /// Where a log backup keeps its files.
+    pub fn folder(&self) -> PathBuf {
+        self.equipment.dir.join(&self.name)
+    }
+
     /// The output of all starts.
     pub fn whole_log(&self) -> String {
         fs::read_to_string(self.log()).unwrap_or_default()
     }
 
     fn log(&self) -> PathBuf {
-        self.equipment.dir.join(&self.name).with_extension("log")
+        self.folder().with_extension("log")
     }
 
     fn unit(&self) -> Unit {
         match self.duty {
             Duty::Replicator => Unit::REPLICATOR,
+            Duty::Backup => Unit::BACKUP,
         }
     }
 
@@ -69,6 +77,7 @@ impl Service {
             let mut command = self.equipment.ctl(&seeds, self.certificate.as_ref());
             match self.duty {
                 Duty::Replicator => command.args(["standby", "replicate"]),
+                Duty::Backup => command.args(["backup", "follow"]).arg(self.folder()),
             };
             command.args(self.unit().arguments());
             let log = File::options().create(true).read(true).append(true).open(self.log()).unwrap();
@@ -80,6 +89,12 @@ impl Service {
     /// Kills the process if it runs, and leaves the service in a state.
     pub fn halt(&mut self, state: State) {
         (self.job, self.last_line, self.state) = (None, None, state);
+    }
+
+    pub fn freeze(&mut self) {
+        let Some(job) = &self.job else { return self.halt(State::Off) };
+        job.signal(libc::SIGSTOP);
+        self.state = State::Frozen;
     }
 
     /// Does the supervisor's work. Returns the last line of the process if it has just failed.
@@ -106,6 +121,17 @@ impl Service {
         self.last_line = None;
     }
 
+    /// The process crashes, and the supervisor starts it again without its certificate.
+    pub fn hide_certificate(&mut self) {
+        if self.job.is_some() {
+            self.halt(self.unit().state_after(ExitStatus::from_raw(libc::SIGKILL), self.equipment.clock.now()));
+        }
+        let path = &self.certificate.as_ref().expect("such a plan has TLS").cert;
+        if path.exists() {
+            fs::rename(path, path.with_extension("missing")).unwrap();
+        }
+    }
+
     pub fn misses(&self, path: &Path) -> bool {
         self.certificate.as_ref().is_some_and(|files| files.cert == path) && !path.exists()
     }
@@ -113,6 +139,6 @@ impl Service {
     /// Brings the certificate back. Only the supervisor starts the process again.
     pub fn restore(&mut self, path: &Path) {
         fs::rename(path.with_extension("missing"), path).unwrap();
-        self.last_line = None;
+        self.forget_last_line();
     }
 }

@@ -41,6 +41,8 @@ const SLOW_RATE: &str = "50KiB";
 pub enum Fate {
     Present,
     Dead,
+    /// The site will return, but the operator takes it for dead.
+    Dark,
 }
 
 pub struct Site {
@@ -151,6 +153,24 @@ impl Site {
         self.hosts().for_each(Host::unplug);
         self.machines.iter_mut().filter(|machine| machine.is_in_use()).for_each(|machine| machine.halt(State::Off));
         self.services.iter_mut().filter(|service| service.is_in_use()).for_each(|service| service.halt(State::Off));
+    }
+
+    /// The machines of a dark site boot. What was dead before stays dead.
+    pub fn revive(&mut self) {
+        self.fate = Fate::Present;
+        self.desk.plug_in();
+        for machine in self.machines.iter_mut().filter(|machine| machine.state != State::Dead) {
+            machine.host.plug_in();
+            if machine.is_in_use() {
+                machine.start();
+            }
+        }
+        for service in self.services.iter_mut().filter(|service| service.state != State::Dead) {
+            service.host.plug_in();
+            if service.is_in_use() {
+                service.start();
+            }
+        }
     }
 
     /// Has each store write its keys into tables.

@@ -15,6 +15,10 @@ impl Unit {
         include_str!("../../../etc/debian/raftyard-standby.service"),
         include_str!("../../../etc/debian/standby.env")
     ));
+    pub const BACKUP: Self = Self(concat!(
+        include_str!("../../../etc/debian/raftyard-backup.service"),
+        include_str!("../../../etc/debian/backup.env")
+    ));
 
     fn value(self, key: &str) -> &'static str {
         let found = self.0.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
@@ -49,5 +53,6 @@ fn only_a_failure_that_may_pass_is_followed_by_a_start() {
     let after_codes = |unit| [0, 1, 2, 4].map(|code| is_started(unit, code << 8));
     assert_eq!(after_codes(Unit::SERVER), [false, true, false, true]);
     assert_eq!(after_codes(Unit::REPLICATOR), [true, true, false, false]);
+    assert_eq!(after_codes(Unit::BACKUP), [true, true, false, true]);
     assert!(is_started(Unit::SERVER, libc::SIGKILL));
 }

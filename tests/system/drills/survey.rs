@@ -4,18 +4,24 @@
 //! lasts is a flaw.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::ops::Index;
+use std::path::Path;
 use std::time::Duration;
 
 use futures::future::join_all;
 
 use super::clients::Clients;
+use super::markers::Markers;
 use super::probe::{self, Role, Sight};
-use super::words::Side;
+use super::words::{Duty, Side};
 use super::world::World;
 
 /// A doubt becomes a flaw after this time.
 const GRACE: Duration = Duration::from_secs(30);
+
+/// This doubt may be there before the first fault, because the manual lets rights come on at the primary alone.
+pub const OPEN_STANDBY: &str = "rights are off at the standby";
 
 /// What the probe sees of all sites at one time.
 #[derive(Clone, Debug, Default)]
@@ -39,6 +45,9 @@ impl Index<Side> for View {
 #[derive(Default)]
 pub struct Survey {
     turn: u64,
+    markers: Markers,
+    /// The bytes in the folder of each log backup, by the name of its service.
+    backup_bytes: BTreeMap<String, u64>,
     /// Since when there are doubts about each subject: the standby, or a log backup. Their cause may change meanwhile.
     doubted_since: BTreeMap<String, Duration>,
 }
@@ -58,8 +67,8 @@ impl Survey {
             view.sights[side as usize] = sight;
         }
 
-        let mut doubts = BTreeMap::new();
-        doubts.extend(Self::doubt_standby(world, &view).map(|it| ("standby".to_owned(), it.to_owned())));
+        let mut doubts = self.doubt_backups(world);
+        doubts.extend(self.doubt_standby(world, clients, &view).await.map(|it| ("standby".to_owned(), it.to_owned())));
         self.doubted_since.retain(|subject, _| doubts.contains_key(subject));
         let now = world.clock.now();
         for (subject, doubt) in doubts {
@@ -74,7 +83,7 @@ impl Survey {
         view
     }
 
-    fn doubt_standby(world: &World, view: &View) -> Option<&'static str> {
+    async fn doubt_standby(&mut self, world: &World, clients: &Clients, view: &View) -> Option<&'static str> {
         let (primary, standby) = (&world[world.primary], world.partner(world.primary)?);
         if primary.is_lost() {
             return Some("the primary is lost");
@@ -83,6 +92,30 @@ impl Survey {
         } else if world.outdated.is_some() {
             return Some("the steps after a failover are not done");
         }
-        None
+        if let Some(doubt) = self.markers.look(primary, standby, view).await {
+            return Some(doubt);
+        }
+        let is_open = clients.has_rights() && standby.ask("/raftyard/auth").await?["policy"]["enabled"] != true;
+        is_open.then_some(OPEN_STANDBY)
+    }
+
+    /// The application never rests, so the folder of a working backup keeps growing. Returns the doubts by their
+    /// subjects.
+    fn doubt_backups(&mut self, world: &World) -> BTreeMap<String, String> {
+        let mut doubts = BTreeMap::new();
+        for backup in world.present().flat_map(|site| site.services_for(Duty::Backup)) {
+            let bytes = bytes_in(&backup.folder());
+            if self.backup_bytes.insert(backup.name.clone(), bytes).unwrap_or(0) == bytes {
+                doubts.insert(backup.name.clone(), format!("{} saves nothing", backup.name));
+            }
+        }
+        doubts
+    }
+}
+
+fn bytes_in(path: &Path) -> u64 {
+    match fs::read_dir(path) {
+        Ok(entries) => entries.flatten().map(|entry| bytes_in(&entry.path())).sum(),
+        Err(_) => path.metadata().map_or(0, |file| file.len()),
     }
 }

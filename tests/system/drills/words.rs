@@ -62,6 +62,10 @@ words! {
         Standby = "standby",
         /// Each site gets a second replicator.
         SpareReplicator = "spare-replicator",
+        /// Each site that exists at this moment gets a log backup.
+        LogBackup = "log-backup",
+        /// Rights come on in the east. The west gets them too only if it is set up later.
+        Rights = "rights",
     }
 }
 
@@ -69,8 +73,8 @@ impl Feature {
     /// A plan has at most one of these.
     pub const TENANTS: [Self; 3] = [Self::TidyTenant, Self::AskingTenant, Self::IdleTenant];
 
-    /// No plan of one site has these.
-    pub const OF_TWO_SITES: [Self; 2] = [Self::Standby, Self::SpareReplicator];
+    /// These are drawn only for plans of two sites.
+    pub const OF_TWO_SITES: [Self; 4] = [Self::Standby, Self::SpareReplicator, Self::LogBackup, Self::Rights];
 }
 
 words! {
@@ -143,8 +147,45 @@ impl Side {
 }
 
 words! {
-    /// What a service does.
+    /// What goes wrong with a whole site.
+    SiteFault {
+        /// All its machines are gone for good.
+        Dead = "dead",
+        /// The site seems dead. It returns when the other site has become whole without it.
+        Dark = "dark",
+        /// All packets are lost between the two sites.
+        CutLink = "cut-link",
+        /// Someone removes the standby's hold at this site.
+        RemovedHold = "removed-hold",
+    }
+}
+
+words! {
+    /// What a service does. As a victim, it is the active replicator of the standby, or the log backup of the primary.
     Duty {
         Replicator = "replicator",
+        Backup = "backup",
+    }
+}
+
+words! {
+    /// What goes wrong with a service.
+    ServiceFault {
+        Dead = "dead",
+        Stopped = "stopped",
+        Frozen = "frozen",
+        /// Its host reaches its own site, but not the other one.
+        LostRoute = "lost-route",
+        /// It crashes, and comes back before its certificate does.
+        MissingCertificate = "missing-certificate",
+    }
+}
+
+words! {
+    /// What a person does by the manual.
+    Task {
+        Switchover = "switchover",
+        /// The command is killed when it announces one of its steps.
+        KilledSwitchover = "killed-switchover",
     }
 }

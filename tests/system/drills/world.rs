@@ -31,7 +31,7 @@ impl World {
     }
 
     /// The sites that are not lost.
-    pub fn present(&self) -> impl Iterator<Item = &Site> {
+    pub fn present(&self) -> impl Iterator<Item = &Site> + Clone {
         self.sites.iter().filter(|site| !site.is_lost())
     }
 
