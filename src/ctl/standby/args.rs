@@ -54,7 +54,7 @@ pub enum StandbyCommand {
     Replicate,
     /// Compare all keys and the users with those of the primary.
     Verify,
-    /// Swap the roles of this standby and its primary. Nothing is lost, and writes stop for some seconds.
+    /// Swap the roles of this standby and its primary. Nothing is lost, and writes stop for about a second.
     Switchover {
         /// Go on although rights are on at the primary, and off here.
         #[arg(long)]

@@ -197,7 +197,7 @@ async fn failover(
         Some(None) => "this cluster is a primary".to_owned(),
         Some(Some(at)) => format!(
             "this cluster is the primary, with the writes up to the checkpoint {at}\n\
-             when the old primary returns, first run `raftyard ctl standby fence` there"
+             as soon as the old primary answers, run `raftyard ctl standby fence` there"
         ),
     })
 }

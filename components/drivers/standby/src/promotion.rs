@@ -37,8 +37,8 @@ const LOOK_PERIOD: Duration = Duration::from_millis(10);
 /// its leader.
 const MARGIN: Duration = Duration::from_secs(10);
 /// The margin above a mere estimate of that timestamp. A recovery after a lost quorum may have moved the old primary's
-/// TSO by a minute since the standby has last heard of it. The margins of failovers in a row add up, and the clock never
-/// catches up with a lead of five minutes (T17).
+/// TSO by a minute since the standby has last heard of it. The margins of failovers in a row add up, and the clock
+/// never catches up with a lead of five minutes (T17).
 const ESTIMATE_MARGIN: Duration = Duration::from_secs(90);
 /// How long a failover waits for a timestamp of the old primary.
 const OLD_PRIMARY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -252,7 +252,7 @@ impl Standby<'_> {
         let host = self.own.client.host();
         let answer = host.before(host.now() + OLD_PRIMARY_TIMEOUT, Box::pin(ask)).await.flatten();
         if answer.is_some_and(|(role, _)| !role.is_standby()) {
-            self.tell("the old primary answers, and takes writes: run `raftyard ctl standby fence` there now");
+            self.tell("the old primary answers, and still takes writes");
         }
         // A wrong clock at the old primary must not move this TSO for good. And a recovery there may have lost the
         // bound of its timestamps, so its answer does not replace the estimate.

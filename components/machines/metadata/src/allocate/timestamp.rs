@@ -4,7 +4,7 @@
 //! The coordinator raises the bound before the timestamps reach it, so a timestamp needs no write. A new leadership
 //! begins at the durable bound, which is above every earlier timestamp. The wall clock can only move the physical part
 //! forward. The logical part counts within a millisecond, and overflows into the physical part.
-//! After the promotion of a standby it counts only within the cluster's *band*, which is one half of its first 4,096 values (M19).
+//! After the promotion of a standby it counts only within the cluster's *band*, one half of 4,096 values (M19).
 //!
 //! The TTLs of Percolator locks are measured by the physical part, so it must not stand still. While the wall clock is
 //! behind, the physical part goes on at half the speed of the monotonic clock, and the wall clock catches up in the end

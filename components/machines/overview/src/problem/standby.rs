@@ -53,7 +53,21 @@ fn unfit(standby: Standby) -> Option<Problem> {
     let fence =
         fault.remedy_at_primary().map_or("", |_| " To keep it, first run `raftyard ctl standby fence` at the primary.");
     let text = format!("This cluster is a standby, and is not fit to take over: {fault}.{fence}");
-    Some(Problem::new(Kind::StandbyUnfit, text, fault.remedies()))
+    let mut steps = fault.remedies();
+    steps.extend(last_resort(standby, fault));
+    steps.sort_by_key(Remedy::is_passive);
+    Some(Problem::new(Kind::StandbyUnfit, text, steps))
+}
+
+/// Returns the failover for a fault that was found beside a whole primary. That primary may have been lost since then,
+/// and no replicator runs that could tell.
+fn last_resort(standby: Standby, fault: StandbyFault) -> Option<Remedy> {
+    let command = match fault {
+        StandbyFault::StandbyRecovered => "standby failover --partial",
+        StandbyFault::NeedsFullSync | StandbyFault::HoldRemoved | StandbyFault::Other => "standby failover",
+        _ => return None,
+    };
+    standby.lag_seconds.map(|_| Remedy::run_irreversible(command, Condition::LostForGood))
 }
 
 /// Returns a sentence about the lag of a standby that follows a primary, or `None` if its checkpoint is recent.

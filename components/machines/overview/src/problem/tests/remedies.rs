@@ -424,6 +424,11 @@ fn a_failover_is_listed_only_where_it_is_accepted_and_makes_no_second_primary() 
     assert_eq!(acts(&open, Kind::StandbyBehind), "start-replicator repair-site-link");
 
     assert_eq!(kinds(&standby_with(Some(StandbyFault::NeedsFullSync), 60)), [Kind::StandbyUnfit]);
+    let lost = remedies(&standby_with(Some(StandbyFault::NeedsFullSync), 60), Kind::StandbyUnfit);
+    assert_eq!(
+        [&lost[0]["if"], &lost[1]["args"], &lost[1]["if"]],
+        [&json!("not-wanted"), &failover["args"], &json!("lost-for-good")]
+    );
     assert_eq!(kinds(&standby_with(Some(StandbyFault::Switching), 1)), [Kind::StandbyBehind]);
     let stopped = remedies(&standby_with(Some(StandbyFault::Switching), 60), Kind::StandbyUnfit);
     assert_eq!(stopped[0], json!({ "do": "run", "args": ["standby", "switchover"] }));
