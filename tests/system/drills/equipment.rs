@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use net::{CertificateFiles, Security};
-use rcgen::{DnType, SanType};
 
+use super::authority::Authority;
 use super::clock::Clock;
 use super::http::Http;
 use super::network::{Host, Network};
-use crate::support::certificates::{Authority, open};
+use crate::support::certificates::open;
 use crate::support::preload::Preload;
 use crate::support::process::{Process, this_version};
 
@@ -37,12 +37,12 @@ pub struct Equipment {
 
 impl Equipment {
     pub fn new(clock: Clock, network: Network, dir: &Path, has_tls: bool) -> Self {
-        let authority = has_tls.then(|| Authority::new("the drill's"));
+        let authority = has_tls.then(|| Authority::new(dir));
         Self {
             clock,
             network,
             dir: dir.to_owned(),
-            operator: authority.as_ref().map(|authority| authority.issue(dir, OPERATOR, |_| {})),
+            operator: authority.as_ref().map(|authority| authority.issue(OPERATOR, OPERATOR, None)),
             authority,
             fast_clocks: Preload::compile("drills/fast_clocks.c"),
             bad_reads: Preload::compile("drills/bad_reads.c"),
@@ -57,15 +57,12 @@ impl Equipment {
     /// A client with the stranger's certificate. The drill must have TLS.
     pub fn stranger(&self) -> Http {
         let authority = self.authority.as_ref().expect("rights need TLS");
-        Http::new(open(&authority.issue(&self.dir, STRANGER, |_| {})))
+        Http::new(open(&authority.issue(STRANGER, STRANGER, None)))
     }
 
     /// Issues a server's certificate for a host, if the drill has TLS. The files begin with `name`.
     pub fn certify(&self, name: &str, host: &Host) -> Option<CertificateFiles> {
-        Some(self.authority.as_ref()?.issue(&self.dir, name, |params| {
-            params.distinguished_name.push(DnType::CommonName, SERVER);
-            params.subject_alt_names.push(SanType::IpAddress(host.address().parse().unwrap()));
-        }))
+        Some(self.authority.as_ref()?.issue(name, SERVER, Some(host.address())))
     }
 
     /// A server with fast clocks. `bad_reads` is the file that controls `bad_reads.c`.

@@ -15,6 +15,7 @@
 mod acts;
 mod advice;
 mod audit;
+mod authority;
 mod clients;
 mod clock;
 mod disk;
