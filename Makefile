@@ -128,8 +128,8 @@ chaos: setup ## disturb clusters of real processes for MINUTES=10 with fresh see
 drills: MINUTES ?= $(if $(RUNS),,30)
 drills: JOBS ?= 3
 drills: export WANTED := iproute2
-drills: setup ## let faults last, and follow health's remedies, for MINUTES=30 or RUNS fresh seeds, JOBS=3 at a time; PLAN=SEED or PLAN="LINE" plays one; as root
-	@$(call long_tests,system::drills::on_request,$(if $(PLAN),DRILL_PLAN='$(PLAN)') $(MINUTES:%=DRILL_MINUTES=%) $(RUNS:%=DRILL_RUNS=%) DRILL_JOBS=$(JOBS))
+drills: setup ## let faults last, and follow health's remedies, for MINUTES=30 or RUNS fresh seeds, JOBS=3 at a time; SITES=1 or SITES=2 for only such plans; PLAN=SEED or PLAN="LINE" plays one; as root
+	@$(call long_tests,system::drills::on_request,$(if $(PLAN),DRILL_PLAN='$(PLAN)') $(MINUTES:%=DRILL_MINUTES=%) $(RUNS:%=DRILL_RUNS=%) $(SITES:%=DRILL_SITES=%) DRILL_JOBS=$(JOBS))
 
 # The clients of these tests never pause, so each test needs the machine.
 FULL_LOAD := $(addprefix system::,moves:: hosted::clients:: backups:: embedding:: bank:: jobs:: overload:: slow_disks:: flipped_bits:: recovery::two_of_three rights::bench::) \
