@@ -83,15 +83,13 @@ impl Operator {
         choices
     }
 
-    /// The most severe choice that is work, and that the operator has not just done. A failover is the last resort.
+    /// The most severe choice that is work, and that the operator has not just done.
     pub fn next<'a>(&mut self, choices: &'a [Choice], now: Duration) -> Option<&'a Choice> {
         let is_due = |choice: &&Choice| {
             !matches!(choice.act, Act::Wait { .. })
                 && self.done.get(&choice.deed()).is_none_or(|at| now - *at >= PATIENCE)
         };
-        let is_failover = |choice: &&Choice| choice.act.words().starts_with(&["standby", "failover"]);
-        let choice =
-            choices.iter().filter(is_due).min_by_key(is_failover).filter(|_| now - self.last_act >= REACTION)?;
+        let choice = choices.iter().find(is_due).filter(|_| now - self.last_act >= REACTION)?;
         self.done.insert(choice.deed(), now);
         self.last_act = now;
         Some(choice)
