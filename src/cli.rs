@@ -196,7 +196,8 @@ mod tests {
     fn each_command_of_a_remedy_is_complete() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
         let code = ["src", "components"].map(|folder| code(&root.join(folder))).concat();
-        let calls = ["Remedy::run(", "Remedy::run_irreversible("].map(|call| code.match_indices(call));
+        let calls =
+            ["Remedy::run(", "Remedy::run_if(", "Remedy::run_irreversible("].map(|call| code.match_indices(call));
         let command = |(at, call): (usize, &str)| {
             // The argument is a string, or a variable `command` that was made of one.
             let is_variable = code[at + call.len()..].trim_start().starts_with("&command");

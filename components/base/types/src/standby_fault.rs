@@ -1,14 +1,11 @@
-//! The reasons why a standby is not fit to take over, other than its lag, each with its remedies (M20).
+//! The reasons why a standby is not fit to take over, other than its lag (M20).
 //!
 //! Only the replicator sees both clusters. So it finds the fault, and stores it at both coordinators, where health
-//! reads it. The errors of `raftyard ctl standby` have the same words and the same remedies.
+//! reads it. The errors of `raftyard ctl standby` have the same words. `remedy/standby.rs` has the remedies.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-
-use crate::Remedy;
-use crate::remedy::Condition;
 
 /// Why a standby cannot take over with the data, the users and the rights of its primary. The numbers are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
@@ -38,9 +35,6 @@ pub enum StandbyFault {
 }
 
 impl StandbyFault {
-    /// The page of the manual about these faults.
-    pub const PAGE: &str = "docs/reference/standby.md#the-standby-is-unfit";
-
     /// All faults, in the order of their numbers.
     pub const ALL: [Self; 10] = [
         Self::RightsOff,
@@ -78,31 +72,6 @@ impl StandbyFault {
     pub fn lets_keys_pass(self) -> bool {
         matches!(self, Self::RightsOff | Self::RightsOn | Self::UsersLate)
     }
-
-    /// The steps at the standby. A failover is among them only if the primary may have lost data, or may never answer
-    /// again. After each other fault the primary is whole and newer, and a failover would make a second primary.
-    pub fn remedies(self) -> Vec<Remedy> {
-        let copy_anew = Remedy::run_irreversible("standby create --replace", Condition::NotWanted);
-        let failover = |only_if| Remedy::run_irreversible("standby failover", only_if);
-        match self {
-            Self::RightsOff => vec![Remedy::run("auth enable")],
-            Self::RightsOn => vec![Remedy::run_if("auth disable", Condition::NotWanted), Remedy::inspect(Self::PAGE)],
-            // GC soon passes the checkpoint of a removed hold, so only a full sync is sure to work.
-            Self::NeedsFullSync | Self::HoldRemoved | Self::StandbyRecovered => {
-                vec![copy_anew, Remedy::inspect(Self::PAGE)]
-            }
-            Self::PrimaryRecovered => vec![failover(Condition::PrimaryLost), copy_anew, Remedy::inspect(Self::PAGE)],
-            Self::PrimaryReplaced => vec![failover(Condition::PrimaryLost), Remedy::inspect(Self::PAGE)],
-            // A fenced primary is no primary, but it may have writes that the standby lacks.
-            Self::Switching => vec![Remedy::run("standby switchover"), failover(Condition::LostForGood)],
-            Self::UsersLate | Self::Other => vec![Remedy::inspect(Self::PAGE)],
-        }
-    }
-
-    /// The step at the primary, if there is one. It must come before a failover.
-    pub fn remedy_at_primary(self) -> Option<Remedy> {
-        (self == Self::PrimaryRecovered).then(|| Remedy::run_if("standby fence", Condition::NotWanted))
-    }
 }
 
 /// A clause in small letters.
@@ -135,13 +104,5 @@ mod tests {
             assert_eq!((StandbyFault::number(Some(fault)), StandbyFault::of_number(number)), (number, Some(fault)));
         }
         assert_eq!([0, 99].map(StandbyFault::of_number), [None, Some(StandbyFault::Other)]);
-    }
-
-    #[test]
-    fn a_whole_primary_gets_no_rival() {
-        let is_failover = |remedy: &Remedy| remedy.to_string().contains("standby failover");
-        let with_failover = StandbyFault::ALL.into_iter().filter(|fault| fault.remedies().iter().any(is_failover));
-        let expected = [StandbyFault::PrimaryRecovered, StandbyFault::PrimaryReplaced, StandbyFault::Switching];
-        assert_eq!(Vec::from_iter(with_failover), expected);
     }
 }

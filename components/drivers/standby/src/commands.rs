@@ -18,8 +18,7 @@ use crate::compare::{Difference, Side, compare};
 use crate::error::{Error, Result};
 use crate::form::is_local;
 use crate::owner::Owner;
-use crate::promotion::ROLLS_BACK;
-use crate::record::{Clocks, Lineage, Record};
+use crate::record::{Clocks, Lineage, ROLLS_BACK, Record};
 use crate::sets::DESTROYS;
 use crate::site::{Site, Standby};
 

@@ -22,7 +22,7 @@ use crate::commands::MAX_LEAD;
 use crate::compare::full_sync;
 use crate::error::{Error, Result, is_taken, retry};
 use crate::owner::{Fence, Owner};
-use crate::record::{Clocks, KEY, Known, Lineage, Record};
+use crate::record::{Clocks, KEY, Known, Lineage, ROLLS_BACK, Record};
 use crate::run::Run;
 use crate::site::{Site, Standby};
 
@@ -43,8 +43,6 @@ const ESTIMATE_MARGIN: Duration = Duration::from_secs(90);
 /// How long a failover waits for a timestamp of the old primary.
 const OLD_PRIMARY_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(crate) const ROLLS_BACK: &str =
-    "a failover has begun to roll this standby back: repeat `raftyard ctl standby failover`";
 const NO_ROOM_FOR_ROLLBACK: &str = "the disks are too full for the rollback to the checkpoint: free space on them, or \
     add a store, and repeat the command";
 const NOT_REVERSED: &str = "this cluster is now the primary, and no write is lost; but the disks of the old primary are \

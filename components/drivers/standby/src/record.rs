@@ -15,6 +15,10 @@ use crate::site::Site;
 /// The key under which a standby stores its replication record.
 pub const KEY: Bytes = Bytes::from_static(b"raftyard/standby");
 
+/// The reason of a stop that a failover stores before it rolls an inconsistent standby back to its checkpoint.
+pub(crate) const ROLLS_BACK: &str =
+    "a failover has begun to roll this standby back: repeat `raftyard ctl standby failover`";
+
 /// Identifies a cluster and its history. The value changes when the cluster is created anew, or is recovered after a
 /// loss of data. A checkpoint from before such a change is then useless (K18).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]

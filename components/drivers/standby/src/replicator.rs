@@ -11,8 +11,7 @@ use types::{ClusterRole, StandbyFault, Timestamp, planted};
 
 use crate::error::{Error, Result};
 use crate::owner::Owner;
-use crate::promotion::ROLLS_BACK;
-use crate::record::Record;
+use crate::record::{ROLLS_BACK, Record};
 use crate::run::Run;
 use crate::site::Standby;
 use crate::upkeep::REPORT_PERIOD;

@@ -6,6 +6,7 @@
 //! which it is listed. If a cure takes two steps, the second one is listed when the first is done.
 
 mod json;
+mod standby;
 mod words;
 
 use std::collections::BTreeMap;

@@ -62,12 +62,16 @@ fn unfit(standby: Standby) -> Option<Problem> {
 /// Returns the failover for a fault that was found beside a whole primary. That primary may have been lost since then,
 /// and no replicator runs that could tell.
 fn last_resort(standby: Standby, fault: StandbyFault) -> Option<Remedy> {
-    let command = match fault {
-        StandbyFault::StandbyRecovered => "standby failover --partial",
-        StandbyFault::NeedsFullSync | StandbyFault::HoldRemoved | StandbyFault::Other => "standby failover",
+    let failover = match fault {
+        StandbyFault::StandbyRecovered => {
+            Remedy::run_irreversible("standby failover --partial", Condition::LostForGood)
+        }
+        StandbyFault::NeedsFullSync | StandbyFault::HoldRemoved | StandbyFault::Other => {
+            Remedy::run_irreversible("standby failover", Condition::LostForGood)
+        }
         _ => return None,
     };
-    standby.lag_seconds.map(|_| Remedy::run_irreversible(command, Condition::LostForGood))
+    standby.lag_seconds.map(|_| failover)
 }
 
 /// Returns a sentence about the lag of a standby that follows a primary, or `None` if its checkpoint is recent.
