@@ -49,7 +49,8 @@ pub(crate) fn bound_behind(physical_ms: u64, ahead_ms: u64) -> u64 {
 
 /// Returns the logical part above which a batch of `count` timestamps begins, and the last one that it may have.
 fn logical_limits(band: Option<Band>, count: u32) -> (u32, u32) {
-    let limits = band.map(|band| (band.floor(), band.logical_parts().end - 1));
+    // The last part of a band stays free, because a client adds 1 to a revision when it resumes a watch.
+    let limits = band.map(|band| (band.floor(), band.logical_parts().end - 2));
     // Only TiKV's clients ask for a batch that is larger than a band, and their timestamps are no etcd revisions.
     limits.filter(|(floor, last)| floor + count <= *last).unwrap_or((0, MAX_TIMESTAMPS))
 }
@@ -213,11 +214,16 @@ mod tests {
         let mut rng = types::seed::Rng::new(5);
         for band in [Band::Lower, Band::Upper] {
             let mut oracle = oracle(10);
+            for _ in 0..4096 {
+                let newest = oracle.take(1, at(0), FAR, Some(band)).expect("not exhausted").expect("below the bound");
+                assert!(band.logical_parts().contains(&(newest.logical() + 1)), "a client adds 1 to {newest}");
+            }
             for step in 0..5000 {
-                let count = [1, 1, 2, 256, 1024, 10_000][rng.below(6) as usize];
+                let count = [1, 1, 253, 256, 1024, 10_000][rng.below(6) as usize];
                 let newest = oracle.take(count, at(step / 3), FAR, Some(band)).expect("not exhausted");
                 let last = newest.expect("below the bound").logical();
-                let is_within = [last + 1 - count, last].iter().all(|logical| band.logical_parts().contains(logical));
+                let is_within =
+                    [last + 1 - count, last + 1].iter().all(|logical| band.logical_parts().contains(logical));
                 assert_eq!(is_within, count <= 1024, "{count} timestamps up to {last} in {band:?}");
             }
         }
