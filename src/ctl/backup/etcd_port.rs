@@ -72,8 +72,11 @@ pub async fn reset(admin: &AdminClient, client: &txn::Client, cluster: ClusterId
     // The owner of another cluster has come with the keys and their leases.
     let is_foreign =
         owner(client).await?.is_some_and(|record| !record.is_empty() && !etcd::is_adopted(&record, cluster));
-    if !is_foreign {
-        let is_used = etcd::reset(client, crate::ctl::upgrade::level(admin).await?).await?;
+    let level = crate::ctl::upgrade::level(admin).await?;
+    if is_foreign {
+        etcd::mark_copy(client, level).await?;
+    } else {
+        let is_used = etcd::reset(client, level).await?;
         if !is_used {
             return Ok(());
         }

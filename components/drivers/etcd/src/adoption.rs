@@ -151,15 +151,31 @@ pub async fn reset(client: &Client, cluster_level: u32) -> Result<bool, txn::Err
         let is_used = is_used(&txn).await?;
         if is_used {
             txn.put(OWNER, []);
-        }
-        // A standby does not copy `OWNER`, so it learns of the reset by a marker. A gateway of an earlier release would
-        // leave the marker behind, and a later gateway would then revoke living leases.
-        if is_used && cluster_level >= level::FAILOVER {
-            txn.put(RESET, []);
+            put_marker(&txn, cluster_level);
         }
         Ok(is_used)
     };
     client.adding_no_data().transact(body).await
+}
+
+/// Tells a standby that a restore has brought the keys of another cluster, which the next gateway must adopt.
+///
+/// # Errors
+/// Fails with the errors of a transaction. The call may then be repeated.
+pub async fn mark_copy(client: &Client, cluster_level: u32) -> Result<(), txn::Error> {
+    let body = |txn: Transaction| async move {
+        put_marker(&txn, cluster_level);
+        Ok(())
+    };
+    client.adding_no_data().transact(body).await
+}
+
+/// A standby does not copy `OWNER`, so it learns of a pending adoption by a marker. A gateway of an earlier release
+/// would leave the marker behind, and a later gateway would then revoke living leases.
+fn put_marker(txn: &Transaction, cluster_level: u32) {
+    if cluster_level >= level::FAILOVER {
+        txn.put(RESET, []);
+    }
 }
 
 /// Deletes each key that has a lease. An adoption finds such keys only by the records of their leases, which a restore

@@ -44,7 +44,7 @@ mod view;
 mod watch;
 mod write;
 
-pub use adoption::{adopt_standby, delete_leased_keys, is_adopted, reset};
+pub use adoption::{adopt_standby, delete_leased_keys, is_adopted, mark_copy, reset};
 pub use compact::COMPACT;
 pub use context::{Config, SpanBounds};
 pub use election::Candidate;
