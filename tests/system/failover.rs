@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use rights::Right;
 use serde_json::{Value, json};
+use testkit::ports::free_address;
 use tokio::time::sleep;
 use types::level;
 
@@ -104,6 +105,43 @@ fn the_standby_outlives_the_server_whose_address_it_was_given() {
         east.ctl(&["kv", "put", "shop/a", "last"]).unwrap();
         west.ctl(&["standby", "switchover"]).unwrap();
         assert!(west.ctl(&["kv", "get", "shop/a"]).unwrap().contains("last"));
+    });
+}
+
+#[test]
+fn a_seed_of_the_primary_is_not_taken_for_its_server() {
+    run(async {
+        let shape = || transactional(1).hosted();
+        let (mut east, west) = tokio::join!(Cluster::start(shape()), Cluster::start(shape()));
+        east.stores[0].kill();
+        east.stores[0].seeds.push(free_address());
+        east.stores[0].start();
+        east.ready().await;
+        west.ctl(&["standby", "create", &east.stores[0].address]).unwrap();
+        assert_eq!(parsed(&west.ctl(&["standby", "--json"]).unwrap())["servers"], json!([east.stores[0].address]));
+    });
+}
+
+#[test]
+fn a_restore_at_the_primary_ends_its_leases_at_a_promoted_standby() {
+    run(async {
+        let (source, west) =
+            tokio::join!(Fronts::single(ClusterShape::default()), Fronts::single(ClusterShape::default()));
+        let east = Cluster::start(transactional(1).hosted()).await;
+        source.at(0).call("lease/grant", json!({ "ID": 7, "TTL": 600 })).await;
+        source.at(0).call("kv/put", json!({ "key": base64("app/lock"), "lease": 7 })).await;
+        source.at(0).put("app/plain", "restored").await;
+        let directory = tempfile::tempdir().unwrap();
+        let folder = directory.path().to_str().unwrap();
+        source.cluster.ctl(&["backup", "create", folder]).unwrap();
+        east.ctl(&["backup", "restore", folder]).unwrap();
+
+        west.cluster.ctl(&["standby", "create", &east.endpoints()[0]]).unwrap();
+        let mut replicator = replicate(&west.cluster);
+        replicator.wait_for("the replicator follows");
+        west.cluster.ctl(&["standby", "failover"]).unwrap();
+        let pairs = west.at(0).pairs("app/").await;
+        assert_eq!(Vec::from_iter(pairs.iter().map(|pair| &pair["key"])), [&json!(base64("app/plain"))]);
     });
 }
 

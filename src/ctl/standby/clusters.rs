@@ -19,7 +19,7 @@ use crate::ctl::args::{CtlArgs, SecurityArgs};
 use crate::ctl::backup::time;
 use crate::ctl::error::CtlError;
 use crate::ctl::output::printable;
-use crate::ctl::{check_right, data, upgrade};
+use crate::ctl::{check_right, cluster_id, data, upgrade};
 use crate::hints;
 
 /// The most servers of a cluster that a record names.
@@ -66,7 +66,8 @@ async fn open(args: &CtlArgs, admin: &AdminClient) -> Result<(Site, PdClient), C
 
 /// Returns the advertised addresses of a cluster's coordinator, because `--pd` may mean something else at another site.
 async fn servers(pd: &PdClient) -> Result<Vec<String>, CtlError> {
-    let urls = pd.get_members().await?.members.into_iter().flat_map(|member| member.client_urls);
+    // The further URLs of the leader are the seeds of its `--join`, which may long belong to other machines.
+    let urls = pd.get_members().await?.members.into_iter().filter_map(|member| member.client_urls.into_iter().next());
     let mut hosts = Vec::from_iter(urls.map(|url| url.rsplit("://").next().unwrap_or_default().to_owned()));
     hosts.truncate(MAX_ADDRESSES);
     Ok(hosts)
@@ -164,7 +165,11 @@ impl<'a> Clusters<'a> {
         args.pd = servers(&pd).await?;
         let servers = args.pd.join(",");
         let admin = choose_servers(&mut args).await?;
-        let (theirs, standby_has_rights) = try_join(policy(admin.auth()), self.has_rights()).await?;
+        let (theirs, standby_has_rights, id) =
+            try_join3(policy(admin.auth()), self.has_rights(), cluster_id(&admin)).await?;
+        if id != Some(pd.cluster_id().0) {
+            return Err(Error::Failed(format!("another cluster answers at its advertised addresses {servers}")).into());
+        }
         *self.primary.lock() = Some(Primary { args, admin, pd });
         Ok(Survey { servers, primary_has_rights: theirs.enabled, standby_has_rights })
     }

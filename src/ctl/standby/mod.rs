@@ -59,6 +59,11 @@ pub async fn run(args: &CtlArgs, admin: &AdminClient, output: Output, wanted: &S
             StandbyCommand::Verify => verify(&standby, &clusters, output).await,
             StandbyCommand::Switchover { .. } => {
                 if let Some(Status { address, .. }) = standby.status().await? {
+                    if admin.gc_state().await?.standby.and_then(|it| it.fault) == Some(StandbyFault::PrimaryFenced) {
+                        tell(
+                            "The primary is fenced already. If a third cluster has taken over, both then take writes.",
+                        );
+                    }
                     let address = printable(&address);
                     confirm(
                         args.yes,

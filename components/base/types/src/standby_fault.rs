@@ -29,14 +29,16 @@ pub enum StandbyFault {
     PrimaryReplaced = 8,
     /// A switchover has begun to fence the primary, and has not ended.
     Switching = 9,
+    /// The primary takes no writes, because somebody has fenced it. Another standby may have taken over.
+    PrimaryFenced = 10,
     /// A setting or a missing right stops the replicator, or a later release has found a fault that this one lacks.
     #[serde(other)]
-    Other = 10,
+    Other = 11,
 }
 
 impl StandbyFault {
     /// All faults, in the order of their numbers.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::RightsOff,
         Self::RightsOn,
         Self::UsersLate,
@@ -46,6 +48,7 @@ impl StandbyFault {
         Self::PrimaryRecovered,
         Self::PrimaryReplaced,
         Self::Switching,
+        Self::PrimaryFenced,
         Self::Other,
     ];
 
@@ -70,7 +73,7 @@ impl StandbyFault {
 
     /// Whether the keys are still copied in spite of this fault.
     pub fn lets_keys_pass(self) -> bool {
-        matches!(self, Self::RightsOff | Self::RightsOn | Self::UsersLate)
+        matches!(self, Self::RightsOff | Self::RightsOn | Self::UsersLate | Self::PrimaryFenced)
     }
 }
 
@@ -89,6 +92,7 @@ impl fmt::Display for StandbyFault {
             }
             Self::PrimaryReplaced => "another cluster answers at the primary's addresses",
             Self::Switching => "a switchover has stopped half way, so the primary may take no writes",
+            Self::PrimaryFenced => "the primary is fenced, so the clients may now write at a third cluster",
             Self::Other => "the replicator has stopped, and its log says why",
         })
     }

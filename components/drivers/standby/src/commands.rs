@@ -18,7 +18,7 @@ use crate::compare::{Difference, Side, compare};
 use crate::error::{Error, Result};
 use crate::form::is_local;
 use crate::owner::Owner;
-use crate::record::{Clocks, Lineage, ROLLS_BACK, Record};
+use crate::record::{Clocks, Known, Lineage, ROLLS_BACK, Record};
 use crate::sets::DESTROYS;
 use crate::site::{Site, Standby};
 
@@ -68,14 +68,6 @@ pub struct Verified {
     pub differing: Vec<Bytes>,
 }
 
-/// The choices of one `create`.
-#[derive(Clone, Copy)]
-struct Wanted<'a> {
-    address: &'a str,
-    replace: bool,
-    without_rights: bool,
-}
-
 impl Standby<'_> {
     /// Returns the state of the replication, or `None` in a primary, and in a standby that follows no primary.
     ///
@@ -90,7 +82,7 @@ impl Standby<'_> {
             lag: record.caught_up().map(|at| now.since(at)),
             is_consistent: record.torn.is_none(),
             servers: record.known.servers.split_terminator(',').map(str::to_owned).collect(),
-            needs_rights: record.known.has_rights && !record.without_rights,
+            needs_rights: record.known.has_rights && !record.known.without_rights,
             address: record.address,
             stopped: record.stopped,
         }))
@@ -104,12 +96,11 @@ impl Standby<'_> {
     /// After `Refused` the cluster is unchanged, unless the text of the error says otherwise.
     pub async fn create(&self, address: &str, replace: bool) -> Result<()> {
         let primary = self.outside.connect(address).await?;
-        let (known, has_rights) = self.survey(&primary).await?;
-        let without_rights = known.has_rights && !has_rights;
-        if without_rights && !self.options.without_rights {
+        let findings = self.survey(&primary, self.options.without_rights).await?;
+        if findings.lacks_rights() {
             return Err(Error::Refused(NEEDS_RIGHTS.to_owned()));
         }
-        self.follow(&primary, Wanted { address, replace, without_rights }).await
+        self.follow(&primary, findings.known, address, replace).await
     }
 
     /// Like [`create`](Self::create), for the primary that this standby follows already. If that cluster has become the
@@ -119,20 +110,21 @@ impl Standby<'_> {
     /// `Refused` if this cluster follows no primary, and the errors of `create`.
     pub async fn create_again(&self, replace: bool) -> Result<()> {
         let record = Record::needed(Record::newest(&self.own, self.own.role().await?).await?)?;
-        let primary = self.connect(&record).await?;
-        let wanted = Wanted { address: &record.address, replace, without_rights: record.without_rights };
-        match Record::newest(&primary, primary.role().await?).await?.filter(|it| it.primary.cluster != self.own.id.0) {
-            Some(theirs) => {
-                self.follow(&self.connect(&theirs).await?, Wanted { address: &theirs.address, ..wanted }).await
-            }
-            None => self.follow(&primary, wanted).await,
-        }
+        let without_rights = self.options.without_rights || record.known.without_rights;
+        let first = self.connect(&record).await?;
+        let of_first = Record::newest(&first, first.role().await?).await?;
+        let (primary, address) = match of_first.filter(|theirs| theirs.primary.cluster != self.own.id.0) {
+            Some(theirs) => (self.connect(&theirs).await?, theirs.address),
+            None => (first, record.address),
+        };
+        // Missing rights do not stop this remedy. The next replicator reports them.
+        let known = self.survey(&primary, without_rights).await?.known;
+        self.follow(&primary, known, &address, replace).await
     }
 
-    async fn follow(&self, primary: &Site, Wanted { address, replace, without_rights }: Wanted<'_>) -> Result<()> {
+    async fn follow(&self, primary: &Site, known: Known, address: &str, replace: bool) -> Result<()> {
         let clocks = self.check_new_primary(primary).await?;
         let (own, lineage) = try_join(Lineage::of(&self.own), Lineage::of(primary)).await?;
-        let (known, _) = self.survey(primary).await?;
         let is_kept = |old: &Record| (old.primary, old.own) == (lineage, own) && old.stopped.is_none() && !replace;
         let role = self.own.role().await?;
         let must_be_empty = !replace && !Record::newest(&self.own, role).await?.is_some_and(|old| is_kept(&old));
@@ -144,7 +136,7 @@ impl Standby<'_> {
         let record = match owner.record().await? {
             Some(old) if is_kept(&old) => {
                 self.restore_hold(primary, &old).await?;
-                Record { address, known, without_rights, ..old }
+                Record { address, known, ..old }
             }
             // Check again: a client may have written between the first check and the new epoch.
             _ if !replace && self.has_keys().await? => {
@@ -164,7 +156,6 @@ impl Standby<'_> {
                     needs_full_sync: true,
                     stopped: None,
                     known,
-                    without_rights,
                     ..old
                 };
                 owner.tear(&mut record).await?;

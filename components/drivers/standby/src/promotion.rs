@@ -16,7 +16,8 @@ use std::time::Duration;
 use futures::future::try_join;
 use txn::Transaction;
 use txn::watch::WatchHandle;
-use types::{Band, ClusterRole, Growth, StandbyFault, Timestamp};
+use types::remedy::Condition;
+use types::{Band, ClusterRole, Growth, Remedy, StandbyFault, Timestamp};
 
 use crate::commands::MAX_LEAD;
 use crate::compare::full_sync;
@@ -25,6 +26,7 @@ use crate::owner::{Fence, Owner};
 use crate::record::{Clocks, KEY, Known, Lineage, ROLLS_BACK, Record};
 use crate::run::Run;
 use crate::site::{Site, Standby};
+use crate::upkeep::Findings;
 
 /// A switchover fences the primary only after a round of catching up has taken at most this time. That keeps the pause
 /// of writes short.
@@ -80,7 +82,7 @@ impl Standby<'_> {
         self.check_not_taken(Record::newest(&primary, primary.role().await?).await?.as_ref())?;
         self.outside.copy_policy(&primary).await?;
         self.restore_hold(&primary, &record).await?;
-        let (known, has_rights) = self.survey(&primary).await?;
+        let Findings { known, standby_has_rights: has_rights, .. } = self.survey(&primary, false).await?;
         self.check_rights(known.has_rights, has_rights)?;
         let band = Band::after(known.band);
 
@@ -109,7 +111,7 @@ impl Standby<'_> {
             own: record.primary,
             clocks: Clocks { primary: checkpoint.get(), own: theirs.get() },
             checkpoint: Some(checkpoint.get()),
-            known: Known { servers: self.own.address.clone(), has_rights, band: Some(band) },
+            known: Known { servers: self.own.address.clone(), has_rights, without_rights: false, band: Some(band) },
             ..Record::default()
         };
         // This write uses the epoch that has fenced the old primary. So it fails if that cluster has changed its role
@@ -200,7 +202,7 @@ impl Standby<'_> {
     /// already, and otherwise `Some` with the checkpoint, if there is one.
     ///
     /// # Errors
-    /// `Refused` if the cluster may have a part of a transaction, unless `partial` allows that.
+    /// `Unfit` if the cluster may have a part of a transaction, unless `partial` allows that.
     pub async fn failover(&self, partial: bool) -> Result<Option<Option<Timestamp>>> {
         let role = self.own.role().await?;
         if !role.is_standby() {
@@ -264,7 +266,7 @@ impl Standby<'_> {
     /// Checks whether [`failover`](Self::failover) would be refused, and changes nothing.
     ///
     /// # Errors
-    /// `Refused` if the cluster may have a part of a transaction, unless `partial` allows that.
+    /// `Unfit` if the cluster may have a part of a transaction, unless `partial` allows that.
     pub async fn check_failover(&self, partial: bool) -> Result<()> {
         let role = self.own.role().await?;
         self.fallback(role, Record::newest(&self.own, role).await?.as_ref(), partial).await.map(drop)
@@ -286,9 +288,11 @@ impl Standby<'_> {
         if partial {
             return Ok(None);
         }
-        Err(Error::Refused(format!(
-            "this standby may have parts of transactions, because {flaw}: give --partial to take it as it is"
-        )))
+        Err(Error::Unfit {
+            fault: StandbyFault::Other,
+            cause: format!("this standby may have parts of transactions, because {flaw}"),
+            remedies: vec![Remedy::run_irreversible("standby failover --partial", Condition::PrimaryLost)],
+        })
     }
 
     /// Tells all region leaders of the new role, and deletes the replication record. The stores would learn the role by

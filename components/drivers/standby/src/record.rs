@@ -72,6 +72,9 @@ pub(crate) struct Known {
     /// Whether rights are on at the primary.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_rights: bool,
+    /// Whether a person has accepted at `create` that rights are on only at the primary. That ends with the difference.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) without_rights: bool,
     /// The band of the primary's timestamps (M19).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) band: Option<Band>,
@@ -96,9 +99,6 @@ pub(crate) struct Record {
     pub(crate) needs_full_sync: bool,
     /// The reason why replication has stopped until an operator acts, if it has.
     pub(crate) stopped: Option<String>,
-    /// Whether a person has accepted at `create` that rights are on only at the primary.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) without_rights: bool,
     #[serde(flatten)]
     pub(crate) known: Known,
 }
@@ -158,7 +158,8 @@ mod tests {
         );
         assert_eq!(Record::decode(text.as_bytes()).map(|record| record.encode()), Some(text.into()));
         let longer = text.replace(r#""why"}"#, r#""why","servers":"a:2,b:2","has_rights":true,"band":"upper"}"#);
-        let known = Known { servers: "a:2,b:2".to_owned(), has_rights: true, band: Some(Band::Upper) };
+        let known =
+            Known { servers: "a:2,b:2".to_owned(), has_rights: true, without_rights: false, band: Some(Band::Upper) };
         assert_eq!(Record::decode(longer.as_bytes()).map(|it| (it.encode(), it.known)), Some((longer.into(), known)));
         assert!((0..text.len()).all(|end| Record::decode(&text.as_bytes()[..end]).is_none()));
     }

@@ -81,7 +81,7 @@ impl Standby<'_> {
         let theirs = primary.role().await?;
         if theirs.is_standby() {
             self.check_not_taken(Record::newest(&primary, theirs).await?.as_ref())?;
-            return Ok("the primary is a standby too: if a switchover has stopped, repeat it");
+            return Ok("the primary is a standby too: repeat a switchover only if it has stopped at this cluster");
         }
         *epoch = self.own.client.timestamp().await?;
         // The checks above have passed, so a fault that has stopped an earlier replicator or a switchover has ended.

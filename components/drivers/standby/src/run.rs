@@ -82,7 +82,7 @@ impl<'a> Run<'a> {
         }
         let held = if record.needs_full_sync { Timestamp::ZERO } else { Timestamp(record.checkpoint.unwrap_or(0)) };
         // Survey before the first commit, so that no checkpoint is stored without the facts that a failover needs.
-        let (known, _) = standby.survey(primary).await?;
+        let known = standby.survey(primary, record.known.without_rights).await?.known;
         Ok(Self {
             standby,
             owner,

@@ -26,12 +26,36 @@ const POLICY_PERIOD: Duration = Duration::from_secs(5);
 /// A policy that has not been copied for this time is a fault.
 const MAX_POLICY_AGE: Duration = Duration::from_secs(30);
 
+/// The result of a look at both clusters.
+pub(crate) struct Findings {
+    pub(crate) known: Known,
+    pub(crate) standby_has_rights: bool,
+    is_primary_fenced: bool,
+}
+
+impl Findings {
+    /// Returns whether a promotion would open all keys, and no person has accepted that.
+    pub(crate) fn lacks_rights(&self) -> bool {
+        self.known.has_rights && !self.standby_has_rights && !self.known.without_rights
+    }
+
+    fn fault(&self) -> Option<StandbyFault> {
+        if self.is_primary_fenced {
+            return Some(StandbyFault::PrimaryFenced);
+        }
+        StandbyFault::of_rights(self.known.has_rights, self.standby_has_rights).filter(|_| !self.known.without_rights)
+    }
+}
+
 impl Standby<'_> {
-    /// Returns the present facts about the primary, and whether rights are on at this cluster.
-    pub(crate) async fn survey(&self, primary: &Site) -> Result<(Known, bool)> {
+    /// Asks both clusters about themselves. `without_rights` says whether a person accepts that rights are on only at
+    /// the primary.
+    pub(crate) async fn survey(&self, primary: &Site, without_rights: bool) -> Result<Findings> {
         let (survey, role) = try_join(self.outside.survey(primary), primary.role()).await?;
         let Survey { servers, primary_has_rights, standby_has_rights } = survey;
-        Ok((Known { servers, has_rights: primary_has_rights, band: role.band }, standby_has_rights))
+        let without_rights = without_rights && primary_has_rights && !standby_has_rights;
+        let known = Known { servers, has_rights: primary_has_rights, without_rights, band: role.band };
+        Ok(Findings { known, standby_has_rights, is_primary_fenced: role.is_standby() })
     }
 }
 
@@ -130,7 +154,7 @@ impl Run<'_> {
         let mut stored_at_primary = None;
         loop {
             match self.copy_policy().await {
-                Ok(of_rights) => (fault, copied_at) = (of_rights, host.now()),
+                Ok(found) => (fault, copied_at) = (found, host.now()),
                 Err(Error::Failed(cause)) => self.standby.tell(&format!("the users are not copied: {cause}")),
                 Err(refusal) => return Err(refusal),
             }
@@ -149,12 +173,12 @@ impl Run<'_> {
         }
     }
 
-    /// Renews the facts about the primary, and copies its policy. Returns the fault if the clusters' rights differ.
+    /// Renews the facts about the primary, and copies its policy. Returns the fault that the survey has found.
     async fn copy_policy(&self) -> Result<Option<StandbyFault>> {
-        let (known, has_rights) = self.standby.survey(self.primary).await?;
-        let is_accepted = |fault: &StandbyFault| *fault == StandbyFault::RightsOff && self.record().without_rights;
-        let fault = StandbyFault::of_rights(known.has_rights, has_rights).filter(|fault| !is_accepted(fault));
-        *self.known.lock() = known;
+        let without_rights = self.known.lock().without_rights;
+        let findings = self.standby.survey(self.primary, without_rights).await?;
+        let fault = findings.fault();
+        *self.known.lock() = findings.known;
         // Copy after the survey. The standby then has the user with root that its `auth enable` needs.
         self.standby.outside.copy_policy(self.primary).await?;
         Ok(fault)

@@ -7,8 +7,8 @@ impl StandbyFault {
     /// The page of the manual about these faults.
     pub const PAGE: &str = "docs/reference/standby.md#the-standby-is-unfit";
 
-    /// The steps at the standby. A failover is among them only if the primary may have lost data, or may never answer
-    /// again. After each other fault the primary is whole and newer, and a failover would make a second primary.
+    /// The steps at the standby. A failover is among them only if the primary may have lost data, or may take no more
+    /// writes. After each other fault the primary is whole and newer, and a failover would make a second primary.
     pub fn remedies(self) -> Vec<Remedy> {
         let copy_anew = Remedy::run_irreversible("standby create --replace", Condition::NotWanted);
         let failover = |only_if| Remedy::run_irreversible("standby failover", only_if);
@@ -20,7 +20,9 @@ impl StandbyFault {
                 vec![copy_anew, Remedy::inspect(Self::PAGE)]
             }
             Self::PrimaryRecovered => vec![failover(Condition::PrimaryLost), copy_anew, Remedy::inspect(Self::PAGE)],
-            Self::PrimaryReplaced => vec![failover(Condition::PrimaryLost), Remedy::inspect(Self::PAGE)],
+            Self::PrimaryReplaced | Self::PrimaryFenced => {
+                vec![failover(Condition::PrimaryLost), Remedy::inspect(Self::PAGE)]
+            }
             // A fenced primary is no primary, but it may have writes that the standby lacks.
             Self::Switching => vec![Remedy::run("standby switchover"), failover(Condition::LostForGood)],
             Self::UsersLate | Self::Other => vec![Remedy::inspect(Self::PAGE)],
@@ -41,7 +43,12 @@ mod tests {
     fn a_whole_primary_gets_no_rival() {
         let is_failover = |remedy: &Remedy| remedy.to_string().contains("standby failover");
         let with_failover = StandbyFault::ALL.into_iter().filter(|fault| fault.remedies().iter().any(is_failover));
-        let expected = [StandbyFault::PrimaryRecovered, StandbyFault::PrimaryReplaced, StandbyFault::Switching];
+        let expected = [
+            StandbyFault::PrimaryRecovered,
+            StandbyFault::PrimaryReplaced,
+            StandbyFault::Switching,
+            StandbyFault::PrimaryFenced,
+        ];
         assert_eq!(Vec::from_iter(with_failover), expected);
     }
 }

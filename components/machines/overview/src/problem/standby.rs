@@ -98,8 +98,9 @@ fn behind(standby: Standby, poll: &Poll) -> Option<Problem> {
     let is_without_primary = standby.lag_seconds.is_none() && standby.is_consistent;
     let may_fail_over = is_without_primary || standby.lag_seconds.is_some() && fault != Some(StandbyFault::RightsOff);
     // A fenced primary and its standby are both no primary. If each took over for that reason, there would be two. So
-    // the cluster that has the other one's hold gives way.
-    let only_if = if standbys(poll).next().is_some() { Condition::LostForGood } else { Condition::PrimaryLost };
+    // the fenced one gives way. It follows no primary, or a stopped switchover has left it the other one's hold.
+    let was_primary = is_without_primary || standbys(poll).next().is_some();
+    let only_if = if was_primary { Condition::LostForGood } else { Condition::PrimaryLost };
     // A command may be at work until the standby is silent, and a switchover is about to make another primary.
     let failover = (may_fail_over && is_silent(standby)).then(|| Remedy::run_irreversible("standby failover", only_if));
     let page = Remedy::inspect(Kind::StandbyBehind.page());

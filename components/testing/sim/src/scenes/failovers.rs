@@ -154,8 +154,8 @@ pub(super) fn a_replicator_loses_its_route(stage: &mut StagedCluster<'_>) -> Pla
     })
 }
 
-/// Rights are turned on at the primary alone, and then the copy of the users fails for a while. In the end a person
-/// accepts a standby without rights.
+/// Rights are turned on at the primary alone, and then the copy of the users fails for a while. A person accepts a
+/// standby without rights, which counts only until the rights are equal again. In the end the primary is fenced.
 pub(super) fn both_sites_hear_of_a_fault(stage: &mut StagedCluster<'_>) -> Played {
     with_sites(stage, |sites| {
         let _replicator = sites.create()?;
@@ -178,10 +178,17 @@ pub(super) fn both_sites_hear_of_a_fault(stage: &mut StagedCluster<'_>) -> Playe
         sites.expect_fault(Some(StandbyFault::RightsOff))?;
         sites.run("create", |both| async move {
             let options = Options { without_rights: true, ..Options::default() };
-            standby::Standby::new(both.sites[1].clone(), &both, options).create("0", false).await
+            standby::Standby::new(both.sites[1].clone(), &both, options).create_again(false).await
         })?;
         sites.pass(20 * SECOND)?;
-        sites.expect_fault(None)
+        sites.expect_fault(None)?;
+        sites.both.setup.lock().has_rights = [true, true];
+        sites.pass(10 * SECOND)?;
+        sites.both.setup.lock().has_rights = [true, false];
+        sites.expect_fault(Some(StandbyFault::RightsOff))?;
+
+        sites.run("a fence", |both| async move { both.at(0).fence().await })?;
+        sites.expect_fault(Some(StandbyFault::PrimaryFenced))
     })
 }
 

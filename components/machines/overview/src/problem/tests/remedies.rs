@@ -446,11 +446,14 @@ fn a_failover_is_listed_only_where_it_is_accepted_and_makes_no_second_primary() 
 
 #[test]
 fn a_fenced_primary_takes_over_again_only_if_its_standby_is_lost() {
-    let standby = Some(Standby { lag_seconds: None, silent_seconds: 60, is_consistent: true, fault: None });
     let name = "standby/7".to_owned();
-    let holds = vec![HoldRow { name, timestamp: 1, age_seconds: 99, left_seconds: 0, standby_fault: None }];
-    let listed = remedies(&Poll { standby, holds, ..collecting(|_, _| {}) }, Kind::StandbyBehind);
-    assert_eq!([&listed[0]["args"], &listed[0]["if"]], [&json!(["standby", "failover"]), &json!("lost-for-good")]);
+    let hold = HoldRow { name, timestamp: 1, age_seconds: 99, left_seconds: 0, standby_fault: None };
+    for (lag_seconds, holds) in [(None, Vec::new()), (Some(99), vec![hold])] {
+        let standby = Some(Standby { lag_seconds, silent_seconds: 60, is_consistent: true, fault: None });
+        let listed = remedies(&Poll { standby, holds, ..collecting(|_, _| {}) }, Kind::StandbyBehind);
+        let failover = listed.as_array().unwrap().iter().find(|step| step["args"] == json!(["standby", "failover"]));
+        assert_eq!(failover.unwrap()["if"], "lost-for-good", "{listed}");
+    }
 }
 
 #[test]
