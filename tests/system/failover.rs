@@ -240,7 +240,7 @@ async fn upgrade(site: &mut Fronts) {
 }
 
 /// Both sites are upgraded server by server under load, the standby first. A server can go back until the finish,
-/// although a new replicator has reported a fault. The failover afterwards refuses the old primary's revisions.
+/// although a new switchover has asked for a band. The failover afterwards refuses the old primary's revisions.
 #[test]
 #[ignore = "make upgrade runs it"]
 fn a_released_version_upgrades_both_sites_under_load() {
@@ -259,15 +259,13 @@ fn a_released_version_upgrades_both_sites_under_load() {
         let load = tokio::spawn(put_keys(ports, &IS_DONE));
         upgrade(&mut west).await;
         drop(old_replicator);
-        let name = format!("standby/{}", west.cluster.pd().await.cluster_id().0);
-        east.cluster.ctl(&["hold", "remove", &name]).unwrap();
-        assert_eq!(replicate(&west.cluster).end().0.code(), Some(4));
+        west.cluster.ctl(&["standby", "switchover"]).unwrap();
+        east.cluster.ctl(&["standby", "switchover"]).unwrap();
         for program in [released.clone(), this_version()] {
             west.cluster.stores[0].stop_in_order().await;
             west.cluster.stores[0].start_as(&program).await;
             west.cluster.lead_coordinator(0).await;
         }
-        west.cluster.ctl(&["standby", "create"]).unwrap();
         let replicator = replicate(&west.cluster);
         let finish = ["upgrade", "finish", "--yes", "--timeout", "50"];
         west.cluster.ctl(&finish).unwrap();
