@@ -94,9 +94,15 @@ impl Facts<'_> {
             Act::DeleteKeys { prefix, .. } => self.clients.has_junk(prefix),
             Act::StartReplicator => !idle_replicators(site).is_empty(),
             Act::RepairSiteLink => self.is_site_link_broken(),
+            _ if act.words() == ["standby", "switchover"] => self.reaches_partner(site),
             Act::Run { .. } | Act::RunAt { .. } | Act::Wait { .. } => true,
             Act::Inspect { .. } => false,
         }
+    }
+
+    /// Nobody tries a switchover while the other site is known to be down, or out of reach.
+    fn reaches_partner(&self, site: &Site) -> bool {
+        !self.is_partner_lost(site) && self.view[site.side.other()].role.is_some() && !self.is_site_link_broken()
     }
 
     /// There is nothing to repair while a running replicator of the standby reaches the primary. So the operator does

@@ -237,32 +237,33 @@ impl Standby<'_> {
         Err(Error::unfit(StandbyFault::PrimaryReplaced, cause))
     }
 
-    /// Connects to the primary that a record names. Fails if replication has stopped, or if either cluster was
-    /// replaced, or recovered after a lost quorum, since the record was written.
+    /// Like [`unchanged_primary`](Self::unchanged_primary), and also fails if replication has stopped.
     pub(crate) async fn primary_of(&self, record: &Record) -> Result<Site> {
+        // Check the primary before the reason of a stop. A recovery ends the primary's history too, but then the
+        // standby may be the better copy.
+        let primary = self.unchanged_primary(record).await?;
+        check_not_stopped(record).map(|()| primary)
+    }
+
+    /// Connects to the primary that a record names. Fails if either cluster was replaced, or recovered after a lost
+    /// quorum, since the record was written.
+    pub(crate) async fn unchanged_primary(&self, record: &Record) -> Result<Site> {
         if record.stopped.as_deref() == Some(ROLLS_BACK) {
             return Err(Error::Refused(ROLLS_BACK.to_owned()));
         } else if Lineage::of(&self.own).await? != record.own {
             return Err(Error::unfit(StandbyFault::StandbyRecovered, StandbyFault::StandbyRecovered.to_string()));
         }
         let primary = self.connect(record).await?;
-        // Check the primary before the reason of a stop. A recovery ends the primary's history too, but then the
-        // standby may be the better copy.
         if Lineage::of(&primary).await? != record.primary {
             let fault = StandbyFault::PrimaryRecovered;
             let fence = fault.remedy_at_primary().map(|step| step.at(primary.id));
             let remedies = fence.into_iter().chain(fault.remedies()).collect();
             return Err(Error::Unfit { fault, cause: fault.to_string(), remedies });
         }
-        match record.stopped.as_deref() {
-            Some(DESTROYS) => Err(Error::unfit(StandbyFault::Other, DESTROYS)),
-            // Release 0.5.0 has stored its advice after a colon, and that advice names a failover.
-            Some(cause) => Err(Error::unfit(StandbyFault::NeedsFullSync, cause.split(": ").next().unwrap_or(cause))),
-            None if primary.client.lease_prefix() != self.own.client.lease_prefix() => {
-                Err(Error::unfit(StandbyFault::Other, OTHER_LEASE_PREFIX))
-            }
-            None => Ok(primary),
+        if primary.client.lease_prefix() != self.own.client.lease_prefix() {
+            return Err(Error::unfit(StandbyFault::Other, OTHER_LEASE_PREFIX));
         }
+        Ok(primary)
     }
 
     /// Fails if the primary's own replication record shows that it has become the standby of a third cluster.
@@ -304,5 +305,15 @@ impl Standby<'_> {
         let keys = compare(wanted, Side { client: &self.own.client, at: own.timestamp(), ..wanted }, &count).await;
         theirs.end().await;
         Ok(Verified { keys: keys?, ..verified.into_inner() })
+    }
+}
+
+/// Fails if replication has stopped until an operator acts.
+pub(crate) fn check_not_stopped(record: &Record) -> Result<()> {
+    match record.stopped.as_deref() {
+        Some(DESTROYS) => Err(Error::unfit(StandbyFault::Other, DESTROYS)),
+        // Release 0.5.0 has stored its advice after a colon, and that advice names a failover.
+        Some(cause) => Err(Error::unfit(StandbyFault::NeedsFullSync, cause.split(": ").next().unwrap_or(cause))),
+        None => Ok(()),
     }
 }

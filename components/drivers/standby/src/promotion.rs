@@ -19,7 +19,7 @@ use txn::watch::WatchHandle;
 use types::remedy::Condition;
 use types::{Band, ClusterRole, Growth, Remedy, StandbyFault, Timestamp};
 
-use crate::commands::MAX_LEAD;
+use crate::commands::{MAX_LEAD, check_not_stopped};
 use crate::compare::full_sync;
 use crate::error::{Error, Result, is_taken, retry};
 use crate::owner::{Fence, Owner};
@@ -71,23 +71,33 @@ impl Standby<'_> {
             return self.open_for_clients().await.map(|()| false);
         }
         let record = Record::needed(Record::newest(&self.own, role).await?)?;
-        if record.needs_full_sync {
-            return Err(Error::Refused("the full sync has not ended: wait for the replicator".to_owned()));
-        } else if self.own.misses_range_deletes().await? {
+        if self.own.misses_range_deletes().await? {
             let advice = "range deletes at this cluster leave no trace, so it can have no standby: set \
                           txn.range-deletes = \"versions\" at all its stores";
             return Err(Error::Refused(advice.to_owned()));
         }
-        let primary = self.primary_of(&record).await?;
-        self.check_not_taken(Record::newest(&primary, primary.role().await?).await?.as_ref())?;
+        let is_repeat = role.fault == Some(StandbyFault::Switching);
+        let primary = self.unchanged_primary(&record).await;
+        // Health advises a repeat of an interrupted switchover. It must hear of a fault that no repeat can pass.
+        if is_repeat && let Err(Error::Unfit { fault, .. }) = &primary {
+            self.publish(*fault, Owner::claim(&self.own, role).await?, &record).await?;
+        }
+        let primary = primary?;
+        let must_sync = self.needs_sync_from(&primary, &record, is_repeat).await?;
         self.outside.copy_policy(&primary).await?;
-        self.restore_hold(&primary, &record).await?;
+        if !must_sync {
+            self.restore_hold(&primary, &record).await?;
+        }
         let Findings { known, standby_has_rights: has_rights, .. } = self.survey(&primary, false).await?;
         self.check_rights(known.has_rights, has_rights)?;
         let band = Band::after(known.band);
 
         self.tell("step 1 of 4: catching up");
-        let run = Run::begin(self, Owner::claim(&self.own, role).await?, &primary, &record).await?;
+        let owner = Owner::claim(&self.own, role).await?;
+        if must_sync {
+            order_full_sync(&owner, &record).await?;
+        }
+        let run = Run::begin(self, owner, &primary, &record).await?;
         let fenced_with = OnceLock::new();
         let take_over = async {
             let old = run.beside(Box::pin(self.drain(&run, &primary, &fenced_with))).await?;
@@ -133,6 +143,24 @@ impl Standby<'_> {
             return Err(Error::Full(NOT_REVERSED.to_owned()));
         }
         Ok(true)
+    }
+
+    /// Returns whether a switchover must begin with a full sync, and fails if it cannot begin at all.
+    ///
+    /// For example, a switchover fences the primary and is interrupted, and then the hold ends. No replicator and no
+    /// `create` can help, because they need a primary that takes writes. So the repeat copies the keys itself.
+    async fn needs_sync_from(&self, primary: &Site, record: &Record, is_repeat: bool) -> Result<bool> {
+        let theirs = primary.client.safe_points().await?;
+        self.check_not_taken(Record::newest(primary, theirs.role).await?.as_ref())?;
+        if is_repeat && theirs.role.is_standby() && theirs.role.is_consistent() {
+            let is_history_gone = record.checkpoint < Some(theirs.txn.get());
+            return Ok(is_history_gone || record.needs_full_sync || record.stopped.is_some());
+        }
+        check_not_stopped(record)?;
+        if record.needs_full_sync {
+            return Err(Error::Refused("the full sync has not ended: wait for the replicator".to_owned()));
+        }
+        Ok(false)
     }
 
     /// Refuses the promotion of a standby at which each client could use all keys (M5).
@@ -309,6 +337,18 @@ impl Standby<'_> {
         // A primary ignores its record, so the promotion has succeeded even if spent disks refuse this delete.
         is_taken(retry(|| client.transact(forget)).await).map(drop)
     }
+}
+
+/// Changes the record so that the next run begins with a full sync. `checked` is the record that the command has read
+/// before it took the epoch.
+async fn order_full_sync(owner: &Owner<'_>, checked: &Record) -> Result<()> {
+    let stored = Record::needed(owner.record().await?)?;
+    if (stored.primary, stored.own, &stored.stopped) != (checked.primary, checked.own, &checked.stopped) {
+        return Err(Error::Failed("another command has just changed this standby".to_owned()));
+    }
+    let mut record = Record { needs_full_sync: true, stopped: None, ..stored };
+    owner.tear(&mut record).await?;
+    owner.save(&record).await
 }
 
 /// Ends a switchover that the standby's full disks have stopped, and returns its error. A repeat would stop too, so the

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use types::{ClusterRole, StandbyFault, Timestamp, planted};
 
+use crate::commands::check_not_stopped;
 use crate::error::{Error, Result};
 use crate::owner::Owner;
 use crate::record::{ROLLS_BACK, Record};
@@ -77,12 +78,13 @@ impl Standby<'_> {
     /// Takes a new epoch, and follows the primary. `role` and `record` are the state that the caller has checked.
     async fn run_once(&self, role: ClusterRole, record: &Record, epoch: &mut Timestamp) -> Result<&'static str> {
         // This check asks each region of the primary. So a replicator without a route leaves the epoch to a spare one.
-        let primary = self.primary_of(record).await?;
+        let primary = self.unchanged_primary(record).await?;
         let theirs = primary.role().await?;
         if theirs.is_standby() {
             self.check_not_taken(Record::newest(&primary, theirs).await?.as_ref())?;
             return Ok("the primary is a standby too: repeat a switchover only if it has stopped at this cluster");
         }
+        check_not_stopped(record)?;
         *epoch = self.own.client.timestamp().await?;
         // The checks above have passed, so a fault that has stopped an earlier replicator or a switchover has ended.
         let role = ClusterRole { fault: role.fault.filter(|fault| fault.lets_keys_pass()), ..role };
@@ -101,8 +103,8 @@ impl Standby<'_> {
         }
     }
 
-    /// Stores at both coordinators the fault that ends this replicator, so that health shows its remedies.
-    async fn publish(&self, fault: StandbyFault, owner: Owner<'_>, record: &Record) -> Result<()> {
+    /// Stores at both coordinators the fault that ends a replicator or a switchover, so that health shows its remedies.
+    pub(crate) async fn publish(&self, fault: StandbyFault, owner: Owner<'_>, record: &Record) -> Result<()> {
         owner.set_fault(Some(fault));
         owner.release().await?;
         // A primary that is not told still sees the growing lag.

@@ -508,6 +508,10 @@ scenes! {
     both_sites_hear_of_a_fault: 0;
     // A stopped replicator advises a second primary, or a remedy is refused (M20).
     a_stopped_replicator_is_brought_back: 0;
+    // Two standbys remain, and each remedy is refused (M16).
+    the_history_ends_after_an_interrupted_switchover: 0;
+    // Health goes on advising a switchover that cannot pass (M20).
+    the_primary_is_replaced_after_an_interrupted_switchover: 0;
     // A remedy copies an empty cluster over the only copy (M12).
     a_stranger_takes_the_address_of_the_primary: 0;
     // A restored replication record stops a standby (M12).

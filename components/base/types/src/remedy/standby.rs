@@ -24,7 +24,9 @@ impl StandbyFault {
                 vec![failover(Condition::PrimaryLost), Remedy::inspect(Self::PAGE)]
             }
             // A fenced primary is no primary, but it may have writes that the standby lacks.
-            Self::Switching => vec![Remedy::run("standby switchover"), failover(Condition::LostForGood)],
+            Self::Switching => {
+                vec![Remedy::run("standby switchover"), Remedy::RepairSiteLink, failover(Condition::LostForGood)]
+            }
             Self::UsersLate | Self::Other => vec![Remedy::inspect(Self::PAGE)],
         }
     }

@@ -11,7 +11,7 @@ use proto::etcdserverpb::{
 };
 use standby::{KEY, Options, Site};
 use txn::{Client, Transaction};
-use types::{StandbyFault, etcd_keys, level};
+use types::{ClusterRole, RoleChange, StandbyFault, etcd_keys, level};
 
 use super::actors::Mishap;
 use super::sites::{Both, Sites, with_sites};
@@ -201,15 +201,58 @@ pub(super) fn a_stopped_replicator_is_brought_back(stage: &mut StagedCluster<'_>
         sites.run("the removal", remove_hold)?;
         follow_remedy(sites, StandbyFault::HoldRemoved)?;
 
-        let end_history = |both: Both| async move {
-            let client = both.client(0);
-            let (role, epoch) = (client.safe_points().await?.role, client.timestamp().await?);
-            client
-                .change_role(types::RoleChange { expected: role.epoch, role: role.promoted(epoch), above: Some(epoch) })
-                .await
-        };
         sites.run("the end of the history", end_history)?;
         follow_remedy(sites, StandbyFault::NeedsFullSync)
+    })
+}
+
+/// Lets the first cluster forget all its earlier changes. It keeps its role.
+async fn end_history(both: Both) -> Result<ClusterRole, txn::Error> {
+    let client = both.client(0);
+    let (old, epoch) = (client.safe_points().await?.role, client.timestamp().await?);
+    let role = ClusterRole { epoch, ..old };
+    client.change_role(RoleChange { expected: old.epoch, role, above: Some(epoch) }).await
+}
+
+/// Kills a switchover to the second cluster as soon as that switchover has fenced the primary.
+fn interrupt_switchover(sites: &mut Sites<'_>) -> Played {
+    let killed = sites.start(|both| async move { drop(both.at(1).switchover().await) });
+    sites.run("the fence", |both| async move {
+        let client = both.client(0);
+        while !client.safe_points().await?.role.is_standby() {
+            client.host().sleep(Duration::from_millis(1)).await;
+        }
+        Ok::<_, txn::Error>(())
+    })?;
+    drop(killed);
+    sites.pass(SECOND)
+}
+
+/// The standby lacks the last writes of its fenced primary, and can no longer get them as changes. The repeated
+/// switchover must still lose none of them.
+pub(super) fn the_history_ends_after_an_interrupted_switchover(stage: &mut StagedCluster<'_>) -> Played {
+    with_sites(stage, |sites| {
+        let _transfers = sites.start_transfers();
+        drop(sites.create()?);
+        interrupt_switchover(sites)?;
+        sites.run("the end of the history", end_history)?;
+        sites.switch_to(1)?;
+        // The old primary takes only later changes. So this comparison would find a write that the switchover has lost.
+        let _replicator = sites.replicate(0, Options::default());
+        sites.catch_up(0)
+    })
+}
+
+/// No replicator runs that could find the fault. So the repeated switchover must store it, or health would go on
+/// advising that repeat.
+pub(super) fn the_primary_is_replaced_after_an_interrupted_switchover(stage: &mut StagedCluster<'_>) -> Played {
+    with_sites(stage, |sites| {
+        drop(sites.create()?);
+        interrupt_switchover(sites)?;
+        sites.both.sites[0].id = types::ClusterId(3);
+        let refused = sites.outcome("a switchover", |both| async move { both.at(1).switchover().await })?;
+        let points = sites.run("the role", |both| async move { both.client(1).safe_points().await })?;
+        require(points.role.fault == Some(StandbyFault::PrimaryReplaced), "health must show the new fault", refused)
     })
 }
 

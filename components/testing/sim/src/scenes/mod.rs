@@ -294,6 +294,8 @@ pub const SCENES: &[Scene] = &[
     scene!(failovers::a_replicator_loses_its_route),
     scene!(failovers::both_sites_hear_of_a_fault),
     scene!(failovers::a_stopped_replicator_is_brought_back),
+    scene!(failovers::the_history_ends_after_an_interrupted_switchover),
+    scene!(failovers::the_primary_is_replaced_after_an_interrupted_switchover),
     scene!(failovers::a_stranger_takes_the_address_of_the_primary),
     scene!(failovers::a_restore_brings_a_record_back),
     scene!(failovers::a_standby_takes_over_unfinished_work),
