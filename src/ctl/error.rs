@@ -178,7 +178,7 @@ pub enum CtlError {
     #[error("the snapshot is not restored: {0}")]
     NotRestored(String),
     /// A command of `standby` is refused, or has stopped.
-    #[error("{0}{advice}", advice = if matches!(.0, standby::Error::Failed(_)) { "; repeat the command" } else { "" })]
+    #[error("{0}{advice}", advice = if standby::Error::may_pass(.0) { "; repeat the command" } else { "" })]
     Standby(#[from] standby::Error),
     /// A standby is no copy of its primary.
     #[error("the standby differs from its primary: copy anew by `raftyard ctl standby create --replace`")]
@@ -227,7 +227,7 @@ impl CtlError {
             Self::Unchanged(_) => "RY-CTL-081",
             Self::Snapshot { .. } => "RY-CTL-090",
             Self::NotRestored(_) => "RY-CTL-091",
-            Self::Standby(standby::Error::Failed(_)) => "RY-CTL-101",
+            Self::Standby(standby::Error::Unreachable(_) | standby::Error::Failed(_)) => "RY-CTL-101",
             Self::Standby(_) => "RY-CTL-100",
             Self::StandbyDiffers => "RY-CTL-102",
         })
@@ -245,6 +245,7 @@ impl CtlError {
                 vec![Remedy::RestoreFiles { path: path.display().to_string() }]
             }
             Self::Standby(standby::Error::Unfit { remedies, .. }) => remedies.clone(),
+            Self::Standby(standby::Error::Unreachable(_)) => vec![Remedy::RepairSiteLink],
             Self::StandbyDiffers => StandbyFault::NeedsFullSync.remedies(),
             // This refusal names its stores only in words.
             Self::Client(ClientError::DiskFull { .. }) => {
@@ -304,7 +305,7 @@ impl CtlError {
             | Self::EvictionEnded(_) => STATUS_REFUSED,
             Self::Missing(_) => STATUS_MISSING,
             Self::Problems | Self::StandbyDiffers => STATUS_PROBLEMS,
-            Self::Standby(standby::Error::Failed(_)) => STATUS_UNREACHABLE,
+            Self::Standby(error) if error.may_pass() => STATUS_UNREACHABLE,
             Self::Standby(_) => STATUS_REFUSED,
             Self::Io(_) => STATUS_FAILED,
             Self::Client(error) => match error {

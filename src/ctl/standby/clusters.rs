@@ -128,7 +128,8 @@ impl<'a> Clusters<'a> {
         match error {
             // The usual advice has `--pd`, which names the standby here.
             CtlError::Ask(AskError::Unreachable { source, .. }) => {
-                Error::Failed(format!("the primary at {address} cannot be reached: {source}; start its servers"))
+                let advice = "start its servers, or repair the network to them";
+                Error::Unreachable(format!("the primary at {address} cannot be reached: {source}; {advice}"))
             }
             // A replicator runs for months, and its certificate may be away for a moment while it is renewed.
             CtlError::Certificate(_) if self.wanted.is_replicator() => Error::Failed(text),

@@ -11,6 +11,7 @@ use super::advice::{self, Act, Problem, Source};
 use super::clients::Clients;
 use super::clock::Clock;
 use super::equipment::Equipment;
+use super::facts::Facts;
 use super::faults::Striker;
 use super::features::{self, DOWN_TIME};
 use super::judge::{Failure, Judge};
@@ -198,6 +199,13 @@ impl Drill<'_> {
         let outcome = Actor { world: &mut self.world, clients: &self.clients, view, first_fault }.follow(choice).await;
         if let Err(said) = &outcome {
             self.world.clock.tell(format_args!("the command is refused: {said}"));
+            // Health cannot see the link to the other site while no replicator runs. Only such a refusal names it.
+            let facts = Facts { world: &self.world, clients: &self.clients, view, problem: &choice.problem };
+            let remedies = said.lines().last().and_then(advice::remedies_in).unwrap_or_default();
+            if remedies.iter().any(|remedy| remedy.act == Act::RepairSiteLink && facts.allow(remedy).is_some()) {
+                self.world.clock.tell("ACT RepairSiteLink for the refusal");
+                self.world.set_sites_cut(false);
+            }
         }
         self.judge.note_act(choice, outcome, self.world.clock.now())
     }

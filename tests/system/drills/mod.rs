@@ -111,6 +111,11 @@ fn a_standby_gets_its_late_rights_and_takes_over_from_a_dead_site() {
     must_pass("seed=7 servers=- west=- young standby rights dead@east");
 }
 
+#[test]
+fn a_refused_remedy_names_the_cut_link_to_the_primary() {
+    must_pass("seed=1799425672 servers=- west=- young standby removed-hold@east cut-link@west");
+}
+
 /// Plays the plan in `DRILL_PLAN`, or else a series of fresh seeds.
 #[test]
 #[ignore = "make drills runs it"]

@@ -12,7 +12,7 @@ use futures::future::{ready, try_join};
 use layer::BoxFuture;
 use parking_lot::Mutex;
 use txn::LongRead;
-use types::{KeyRange, StandbyFault, Timestamp, planted, successor};
+use types::{ClusterRole, KeyRange, StandbyFault, Timestamp, planted, successor};
 
 use crate::compare::{Difference, Side, compare};
 use crate::error::{Error, Result};
@@ -237,22 +237,39 @@ impl Standby<'_> {
         Err(Error::unfit(StandbyFault::PrimaryReplaced, cause))
     }
 
-    /// Like [`unchanged_primary`](Self::unchanged_primary), and also fails if replication has stopped.
+    /// Connects to the primary that a record names. Fails if replication has stopped, or if either cluster was
+    /// replaced, or recovered after a lost quorum, since the record was written.
     pub(crate) async fn primary_of(&self, record: &Record) -> Result<Site> {
+        check_no_rollback(record)?;
+        if Lineage::of(&self.own).await? != record.own {
+            return Err(Error::unfit(StandbyFault::StandbyRecovered, StandbyFault::StandbyRecovered.to_string()));
+        }
         // Check the primary before the reason of a stop. A recovery ends the primary's history too, but then the
         // standby may be the better copy.
         let primary = self.unchanged_primary(record).await?;
-        check_not_stopped(record).map(|()| primary)
+        match record.stopped.as_deref() {
+            Some(DESTROYS) => Err(Error::unfit(StandbyFault::Other, DESTROYS)),
+            // Release 0.5.0 has stored its advice after a colon, and that advice names a failover.
+            Some(cause) => Err(Error::unfit(StandbyFault::NeedsFullSync, cause.split(": ").next().unwrap_or(cause))),
+            None => Ok(primary),
+        }
     }
 
-    /// Connects to the primary that a record names. Fails if either cluster was replaced, or recovered after a lost
-    /// quorum, since the record was written.
-    pub(crate) async fn unchanged_primary(&self, record: &Record) -> Result<Site> {
-        if record.stopped.as_deref() == Some(ROLLS_BACK) {
-            return Err(Error::Refused(ROLLS_BACK.to_owned()));
-        } else if Lineage::of(&self.own).await? != record.own {
-            return Err(Error::unfit(StandbyFault::StandbyRecovered, StandbyFault::StandbyRecovered.to_string()));
+    /// Returns the primary if an interrupted switchover has left it fenced, with all its keys. The repeat of that
+    /// switchover can then copy these keys, whatever has happened to this standby since. `role` is this standby's.
+    pub(crate) async fn primary_of_interrupted(&self, role: ClusterRole, record: &Record) -> Result<Option<Site>> {
+        if role.fault != Some(StandbyFault::Switching) {
+            return Ok(None);
         }
+        check_no_rollback(record)?;
+        let primary = self.unchanged_primary(record).await?;
+        let theirs = primary.role().await?;
+        self.check_not_taken(Record::newest(&primary, theirs).await?.as_ref())?;
+        Ok((theirs.is_standby() && theirs.is_consistent()).then_some(primary))
+    }
+
+    /// Makes those checks of [`primary_of`](Self::primary_of) that are about the primary.
+    async fn unchanged_primary(&self, record: &Record) -> Result<Site> {
         let primary = self.connect(record).await?;
         if Lineage::of(&primary).await? != record.primary {
             let fault = StandbyFault::PrimaryRecovered;
@@ -308,12 +325,7 @@ impl Standby<'_> {
     }
 }
 
-/// Fails if replication has stopped until an operator acts.
-pub(crate) fn check_not_stopped(record: &Record) -> Result<()> {
-    match record.stopped.as_deref() {
-        Some(DESTROYS) => Err(Error::unfit(StandbyFault::Other, DESTROYS)),
-        // Release 0.5.0 has stored its advice after a colon, and that advice names a failover.
-        Some(cause) => Err(Error::unfit(StandbyFault::NeedsFullSync, cause.split(": ").next().unwrap_or(cause))),
-        None => Ok(()),
-    }
+/// Fails if a failover has begun to roll the standby back.
+fn check_no_rollback(record: &Record) -> Result<()> {
+    if record.stopped.as_deref() == Some(ROLLS_BACK) { Err(Error::Refused(ROLLS_BACK.to_owned())) } else { Ok(()) }
 }

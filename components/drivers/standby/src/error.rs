@@ -28,6 +28,9 @@ pub enum Error {
     /// Full disks have refused a write, which has had no effect. The text says what to do.
     #[error("{0}")]
     Full(String),
+    /// No server of the primary answers. Another try may succeed.
+    #[error("{0}")]
+    Unreachable(String),
     /// Another try may succeed.
     #[error("{0}")]
     Failed(String),
@@ -41,12 +44,17 @@ impl Error {
         Self::Unfit { fault, cause: cause.into(), remedies: fault.remedies() }
     }
 
+    /// Returns whether the same command may succeed when it is repeated.
+    pub fn may_pass(&self) -> bool {
+        matches!(self, Self::Unreachable(_) | Self::Failed(_))
+    }
+
     /// Returns the fault that health shows when this error has ended a replicator, or `None` if it ends none.
     pub(crate) fn fault(&self) -> Option<StandbyFault> {
         match self {
             Self::Unfit { fault, .. } => Some(*fault),
             Self::Refused(_) => Some(StandbyFault::Other),
-            Self::Full(_) | Self::Failed(_) => None,
+            Self::Full(_) | Self::Unreachable(_) | Self::Failed(_) => None,
         }
     }
 }

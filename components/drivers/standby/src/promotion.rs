@@ -19,7 +19,7 @@ use txn::watch::WatchHandle;
 use types::remedy::Condition;
 use types::{Band, ClusterRole, Growth, Remedy, StandbyFault, Timestamp};
 
-use crate::commands::{MAX_LEAD, check_not_stopped};
+use crate::commands::MAX_LEAD;
 use crate::compare::full_sync;
 use crate::error::{Error, Result, is_taken, retry};
 use crate::owner::{Fence, Owner};
@@ -76,14 +76,12 @@ impl Standby<'_> {
                           txn.range-deletes = \"versions\" at all its stores";
             return Err(Error::Refused(advice.to_owned()));
         }
-        let is_repeat = role.fault == Some(StandbyFault::Switching);
-        let primary = self.unchanged_primary(&record).await;
+        let checked = self.check_switchover(role, &record).await;
         // Health advises a repeat of an interrupted switchover. It must hear of a fault that no repeat can pass.
-        if is_repeat && let Err(Error::Unfit { fault, .. }) = &primary {
+        if let (Some(StandbyFault::Switching), Err(Error::Unfit { fault, .. })) = (role.fault, &checked) {
             self.publish(*fault, Owner::claim(&self.own, role).await?, &record).await?;
         }
-        let primary = primary?;
-        let must_sync = self.needs_sync_from(&primary, &record, is_repeat).await?;
+        let (primary, must_sync) = checked?;
         self.outside.copy_policy(&primary).await?;
         if !must_sync {
             self.restore_hold(&primary, &record).await?;
@@ -94,9 +92,7 @@ impl Standby<'_> {
 
         self.tell("step 1 of 4: catching up");
         let owner = Owner::claim(&self.own, role).await?;
-        if must_sync {
-            order_full_sync(&owner, &record).await?;
-        }
+        let record = if must_sync { order_full_sync(&owner, &record).await? } else { record };
         let run = Run::begin(self, owner, &primary, &record).await?;
         let fenced_with = OnceLock::new();
         let take_over = async {
@@ -145,22 +141,22 @@ impl Standby<'_> {
         Ok(true)
     }
 
-    /// Returns whether a switchover must begin with a full sync, and fails if it cannot begin at all.
+    /// Checks both clusters for a switchover. Returns the primary, and whether a full sync must come first.
     ///
     /// For example, a switchover fences the primary and is interrupted, and then the hold ends. No replicator and no
     /// `create` can help, because they need a primary that takes writes. So the repeat copies the keys itself.
-    async fn needs_sync_from(&self, primary: &Site, record: &Record, is_repeat: bool) -> Result<bool> {
-        let theirs = primary.client.safe_points().await?;
-        self.check_not_taken(Record::newest(primary, theirs.role).await?.as_ref())?;
-        if is_repeat && theirs.role.is_standby() && theirs.role.is_consistent() {
-            let is_history_gone = record.checkpoint < Some(theirs.txn.get());
-            return Ok(is_history_gone || record.needs_full_sync || record.stopped.is_some());
-        }
-        check_not_stopped(record)?;
-        if record.needs_full_sync {
+    async fn check_switchover(&self, role: ClusterRole, record: &Record) -> Result<(Site, bool)> {
+        if let Some(fenced) = self.primary_of_interrupted(role, record).await? {
+            let is_history_gone = record.checkpoint < Some(fenced.client.safe_points().await?.txn.get());
+            let is_recovered = Lineage::of(&self.own).await? != record.own;
+            let must_sync = is_history_gone || is_recovered || record.needs_full_sync || record.stopped.is_some();
+            return Ok((fenced, must_sync));
+        } else if record.needs_full_sync {
             return Err(Error::Refused("the full sync has not ended: wait for the replicator".to_owned()));
         }
-        Ok(false)
+        let primary = self.primary_of(record).await?;
+        self.check_not_taken(Record::newest(&primary, primary.role().await?).await?.as_ref())?;
+        Ok((primary, false))
     }
 
     /// Refuses the promotion of a standby at which each client could use all keys (M5).
@@ -179,6 +175,10 @@ impl Standby<'_> {
     /// Catches up, fences the primary, and applies its last changes. Returns the owner of the primary's new epoch.
     /// `fenced_with` gets the request for the fence, unless the primary was fenced already.
     async fn drain<'a>(&self, run: &Run<'_>, primary: &'a Site, fenced_with: &OnceLock<Fence>) -> Result<Owner<'a>> {
+        // A replicator's full sync waits for space. This one must fail instead, because the clients wait too.
+        if run.record().needs_full_sync {
+            run.sync_all_keys().await?;
+        }
         let sets = run.open().await?;
         let watch = sets.watch.handle();
         let last = OnceLock::new();
@@ -339,16 +339,20 @@ impl Standby<'_> {
     }
 }
 
-/// Changes the record so that the next run begins with a full sync. `checked` is the record that the command has read
-/// before it took the epoch.
-async fn order_full_sync(owner: &Owner<'_>, checked: &Record) -> Result<()> {
+/// Stores and returns a record with which the next run begins with a full sync. `checked` is the record that the
+/// command has read before it took the epoch.
+async fn order_full_sync(owner: &Owner<'_>, checked: &Record) -> Result<Record> {
     let stored = Record::needed(owner.record().await?)?;
     if (stored.primary, stored.own, &stored.stopped) != (checked.primary, checked.own, &checked.stopped) {
         return Err(Error::Failed("another command has just changed this standby".to_owned()));
     }
-    let mut record = Record { needs_full_sync: true, stopped: None, ..stored };
+    let mut record = Record { own: Lineage::of(owner.site).await?, needs_full_sync: true, stopped: None, ..stored };
+    if record.own != checked.own {
+        // A recovery may have lost keys, so a failover has no consistent state to roll back to.
+        (record.checkpoint, record.torn) = (None, None);
+    }
     owner.tear(&mut record).await?;
-    owner.save(&record).await
+    owner.save(&record).await.map(|()| record)
 }
 
 /// Ends a switchover that the standby's full disks have stopped, and returns its error. A repeat would stop too, so the

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use types::{ClusterRole, StandbyFault, Timestamp, planted};
 
-use crate::commands::check_not_stopped;
 use crate::error::{Error, Result};
 use crate::owner::Owner;
 use crate::record::{ROLLS_BACK, Record};
@@ -21,6 +20,7 @@ use crate::upkeep::REPORT_PERIOD;
 const SILENCE: Duration = Duration::from_secs(10);
 
 const ANOTHER_OWNER: &str = "another replicator or command is at work, or was until a moment ago";
+const TWO_STANDBYS: &str = "the primary is a standby too: repeat a switchover only if it has stopped at this cluster";
 
 impl Standby<'_> {
     /// Runs the replicator. It waits while this cluster is a primary, or while another replicator is active. It returns
@@ -31,7 +31,7 @@ impl Standby<'_> {
         loop {
             match Box::pin(self.replicate_once(&mut epoch, &mut last_address)).await {
                 Ok(reason) => self.tell(&format!("the replicator waits: {reason}")),
-                Err(Error::Failed(cause) | Error::Full(cause)) => {
+                Err(Error::Failed(cause) | Error::Unreachable(cause) | Error::Full(cause)) => {
                     self.tell(&format!("the replicator begins again: {cause}"))
                 }
                 Err(refusal) => return refusal,
@@ -77,14 +77,17 @@ impl Standby<'_> {
 
     /// Takes a new epoch, and follows the primary. `role` and `record` are the state that the caller has checked.
     async fn run_once(&self, role: ClusterRole, record: &Record, epoch: &mut Timestamp) -> Result<&'static str> {
+        // Health advises the repeat of an interrupted switchover. No lesser fault may replace that advice.
+        if self.primary_of_interrupted(role, record).await?.is_some() {
+            return Ok(TWO_STANDBYS);
+        }
         // This check asks each region of the primary. So a replicator without a route leaves the epoch to a spare one.
-        let primary = self.unchanged_primary(record).await?;
+        let primary = self.primary_of(record).await?;
         let theirs = primary.role().await?;
         if theirs.is_standby() {
             self.check_not_taken(Record::newest(&primary, theirs).await?.as_ref())?;
-            return Ok("the primary is a standby too: repeat a switchover only if it has stopped at this cluster");
+            return Ok(TWO_STANDBYS);
         }
-        check_not_stopped(record)?;
         *epoch = self.own.client.timestamp().await?;
         // The checks above have passed, so a fault that has stopped an earlier replicator or a switchover has ended.
         let role = ClusterRole { fault: role.fault.filter(|fault| fault.lets_keys_pass()), ..role };

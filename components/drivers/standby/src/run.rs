@@ -126,7 +126,7 @@ impl<'a> Run<'a> {
         self.read_from_checkpoint(Order::Cheapest).await
     }
 
-    async fn sync_all_keys(&self) -> Result<()> {
+    pub(crate) async fn sync_all_keys(&self) -> Result<()> {
         let client = &self.primary.client;
         let at = client.timestamp().await?;
         // Set the hold before the first read. It protects the snapshot, and the changes that commit during the copy. A

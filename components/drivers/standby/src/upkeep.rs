@@ -155,7 +155,9 @@ impl Run<'_> {
         loop {
             match self.copy_policy().await {
                 Ok(found) => (fault, copied_at) = (found, host.now()),
-                Err(Error::Failed(cause)) => self.standby.tell(&format!("the users are not copied: {cause}")),
+                Err(Error::Failed(cause) | Error::Unreachable(cause)) => {
+                    self.standby.tell(&format!("the users are not copied: {cause}"));
+                }
                 Err(refusal) => return Err(refusal),
             }
             // Missing rights are the worse fault, and a failover checks for them.

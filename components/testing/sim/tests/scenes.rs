@@ -510,6 +510,7 @@ scenes! {
     a_stopped_replicator_is_brought_back: 0;
     // Two standbys remain, and each remedy is refused (M16).
     the_history_ends_after_an_interrupted_switchover: 0;
+    the_standby_is_recovered_after_an_interrupted_switchover: 0;
     // Health goes on advising a switchover that cannot pass (M20).
     the_primary_is_replaced_after_an_interrupted_switchover: 0;
     // A remedy copies an empty cluster over the only copy (M12).
@@ -536,6 +537,8 @@ scenes! {
     roles_change_on_full_disks: 0;
     // A switchover on full disks leaves both sites fenced (M16).
     full_disks_stop_a_switchover: 0;
+    // A repeated switchover waits for space for ever, while both sites are fenced (M18).
+    full_disks_stop_the_sync_of_a_switchover: 0;
     // The same faults on disks that clients have filled (M16 to M18).
     a_full_primary_switches_over: 0;
     a_full_standby_takes_over: 0;

@@ -207,7 +207,7 @@ pub(super) fn a_stopped_replicator_is_brought_back(stage: &mut StagedCluster<'_>
 }
 
 /// Lets the first cluster forget all its earlier changes. It keeps its role.
-async fn end_history(both: Both) -> Result<ClusterRole, txn::Error> {
+pub(super) async fn end_history(both: Both) -> Result<ClusterRole, txn::Error> {
     let client = both.client(0);
     let (old, epoch) = (client.safe_points().await?.role, client.timestamp().await?);
     let role = ClusterRole { epoch, ..old };
@@ -239,6 +239,32 @@ pub(super) fn the_history_ends_after_an_interrupted_switchover(stage: &mut Stage
         sites.switch_to(1)?;
         // The old primary takes only later changes. So this comparison would find a write that the switchover has lost.
         let _replicator = sites.replicate(0, Options::default());
+        sites.catch_up(0)
+    })
+}
+
+/// The standby loses a key, and its record no longer fits it, as after a recovery. A replicator sees that first.
+pub(super) fn the_standby_is_recovered_after_an_interrupted_switchover(stage: &mut StagedCluster<'_>) -> Played {
+    with_sites(stage, |sites| {
+        sites.run("a put", |both| async move { put(both.client(0), "lost").await })?;
+        drop(sites.create()?);
+        interrupt_switchover(sites)?;
+        sites.run("the loss", |both| async move {
+            let client = both.client(1).under_epoch(both.client(1).safe_points().await?.role.epoch);
+            let lose = |txn: Transaction| async move {
+                let record = txn.get(KEY).await?.unwrap_or_default();
+                let of_other =
+                    String::from_utf8_lossy(&record).replace(r#""own":{"cluster":2,"#, r#""own":{"cluster":4,"#);
+                assert!(of_other.contains(r#""cluster":4,"#), "{of_other}");
+                txn.put(KEY, of_other);
+                txn.delete("lost");
+                Ok::<_, txn::Error>(())
+            };
+            client.transact(lose).await
+        })?;
+        let _replicators = [0, 1].map(|site| sites.replicate(site, Options::default()));
+        sites.pass(20 * SECOND)?;
+        sites.switch_to(1)?;
         sites.catch_up(0)
     })
 }

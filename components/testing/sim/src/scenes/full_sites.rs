@@ -9,8 +9,9 @@ use engine::Reserve;
 use standby::{Error, Options};
 use txn::Transaction;
 use txn::watch::Limits;
-use types::Timestamp;
+use types::{ClusterRole, RoleChange, StandbyFault, Timestamp};
 
+use super::failovers::end_history;
 use super::requests::one_phase;
 use super::sites::{Both, Process, Sites, with_opened_sites};
 use super::stage::{Played, StagedCluster, require};
@@ -277,5 +278,26 @@ pub(super) fn full_disks_stop_a_switchover(stage: &mut StagedCluster<'_>) -> Pla
         require_full(sites.outcome("a switchover", switch)?, "this cluster is now the primary")?;
         require(sites.has_key(1, "late")? && sites.has_key(1, "new/0")?, "a switchover must lose no write", ())?;
         sites.put_keys(1, "new", 1..2)
+    })
+}
+
+/// The repeat of an interrupted switchover needs a full sync, which the standby's disks refuse.
+pub(super) fn full_disks_stop_the_sync_of_a_switchover(stage: &mut StagedCluster<'_>) -> Played {
+    with_reserves(stage, |sites| {
+        let switch = |both: Both| async move { both.at(1).switchover().await };
+        drop(sites.create_full_standby(1)?);
+        sites.put_keys(0, "new", 0..1)?;
+        sites.run("a fence", |both| async move { both.at(0).fence().await })?;
+        sites.run("the fault of a switchover", |both| async move {
+            let client = both.client(1);
+            let (old, epoch) = (client.safe_points().await?.role, client.timestamp().await?);
+            let role = ClusterRole { epoch, fault: Some(StandbyFault::Switching), ..old };
+            client.change_role(RoleChange { expected: old.epoch, role, above: None }).await
+        })?;
+        sites.run("the end of the history", end_history)?;
+        require_full(sites.outcome("a switchover", switch)?, "`raftyard ctl standby failover` there undoes that")?;
+        sites.leave_free(1, AMPLE)?;
+        sites.switch_to(1)?;
+        require(sites.has_key(1, "new/0")?, "a switchover must lose no write", ())
     })
 }
