@@ -105,8 +105,10 @@ pub async fn check_restores(folder: &str, key: &str, mut snapshots: Vec<(Timesta
         let time = jiff::Timestamp::from_millisecond(at.physical_ms() as i64).unwrap();
         let time = time.display_with_offset(jiff::tz::offset(-7)).to_string();
         println!("{}", target.ctl(&["restore", folder, "--key-file", key, "--replace", "--at", &time]).unwrap());
-        let restored =
+        let mut restored =
             reader.snapshot(reader.timestamp().await.unwrap()).scan(KeyRange::all(), usize::MAX).await.unwrap();
+        // A restore of the etcd port's keys leaves this marker, until a gateway has adopted them.
+        restored.retain(|(key, _)| key[..] != *b"etcd/reset");
         assert!(restored == pairs, "the restore at {time} has {restored:?}, and the cluster had {pairs:?}");
     }
 }
