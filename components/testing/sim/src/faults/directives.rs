@@ -225,9 +225,12 @@ impl Directives {
         };
         let process = world.nodes[world.coordinator_node()].life().cloned();
         let Some(process) = process.filter(|_| self.attempt.is_none()) else { return Ok(()) };
-        let outcome = Arc::new(Mutex::new(None));
-        self.attempt = Some(Attempt { life: process.clone(), outcome: Arc::clone(&outcome) });
-        world.tell_operator(|coordinator| coordinator.request(directive.change(process, outcome)))
+        // A process that is paused or has no coordinator gets no request, so no attempt waits for its answer.
+        world.tell_operator(|coordinator| {
+            let outcome = Arc::new(Mutex::new(None));
+            self.attempt = Some(Attempt { life: process.clone(), outcome: Arc::clone(&outcome) });
+            coordinator.request(directive.change(process, outcome));
+        })
     }
 
     /// People resume the schedulers, and remove the rules that the remaining stores cannot keep. Timed pauses end by
@@ -316,6 +319,19 @@ mod tests {
         ] {
             assert!(directives.difference(&wrong).is_some_and(|difference| difference.starts_with(words)), "{words}");
         }
+    }
+
+    #[test]
+    fn a_directive_for_a_paused_coordinator_is_sent_later() {
+        let _guard = runtime::clock::simulate();
+        let mut simulation = calm::settled(calm::shape(1), crate::WayIn::Init);
+        let pause = Fault::Pause { node: simulation.world.coordinator_node(), lasts: Duration::from_millis(10) };
+        faults::carry_out(&mut simulation.world, pause).unwrap();
+        simulation.directives.order(Directive::Evict(StoreId(1)));
+        simulation.directives.follow(&mut simulation.world).unwrap();
+        simulation
+            .until(Duration::from_secs(10), "an answer", |simulation| simulation.directives.open().is_none())
+            .unwrap();
     }
 
     #[test]
