@@ -101,14 +101,17 @@ pub async fn check_restores(folder: &str, key: &str, mut snapshots: Vec<(Timesta
     snapshots.retain(|(at, _)| spans.iter().any(|span| span.contains(&at.get())));
     assert!(2 * snapshots.len() > sampled, "{spans:?} have only {} of {sampled} snapshots", snapshots.len());
     for _ in 0..RESTORES.min(snapshots.len()) {
-        let (at, pairs) = snapshots.swap_remove(rng.below(snapshots.len() as u64) as usize);
+        let (at, mut pairs) = snapshots.swap_remove(rng.below(snapshots.len() as u64) as usize);
         let time = jiff::Timestamp::from_millisecond(at.physical_ms() as i64).unwrap();
         let time = time.display_with_offset(jiff::tz::offset(-7)).to_string();
         println!("{}", target.ctl(&["restore", folder, "--key-file", key, "--replace", "--at", &time]).unwrap());
-        let mut restored =
+        let restored =
             reader.snapshot(reader.timestamp().await.unwrap()).scan(KeyRange::all(), usize::MAX).await.unwrap();
         // A restore of the etcd port's keys leaves this marker, until a gateway has adopted them.
-        restored.retain(|(key, _)| key[..] != *b"etcd/reset");
+        if pairs.iter().any(|(key, _)| key.starts_with(b"etcd/")) {
+            pairs.push((Bytes::from_static(b"etcd/reset"), Bytes::new()));
+            pairs.sort();
+        }
         assert!(restored == pairs, "the restore at {time} has {restored:?}, and the cluster had {pairs:?}");
     }
 }
