@@ -227,7 +227,7 @@ impl CtlError {
             Self::Unchanged(_) => "RY-CTL-081",
             Self::Snapshot { .. } => "RY-CTL-090",
             Self::NotRestored(_) => "RY-CTL-091",
-            Self::Standby(standby::Error::Unreachable(_) | standby::Error::Failed(_)) => "RY-CTL-101",
+            Self::Standby(error) if error.may_pass() => "RY-CTL-101",
             Self::Standby(_) => "RY-CTL-100",
             Self::StandbyDiffers => "RY-CTL-102",
         })

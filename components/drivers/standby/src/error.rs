@@ -45,7 +45,7 @@ impl Error {
     }
 
     /// Returns whether the same command may succeed when it is repeated.
-    pub fn may_pass(&self) -> bool {
+    pub const fn may_pass(&self) -> bool {
         matches!(self, Self::Unreachable(_) | Self::Failed(_))
     }
 
