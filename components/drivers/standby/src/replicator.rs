@@ -85,8 +85,18 @@ impl Standby<'_> {
         let primary = self.primary_of(record).await?;
         let theirs = primary.role().await?;
         if theirs.is_standby() {
-            self.check_not_taken(Record::newest(&primary, theirs).await?.as_ref())?;
-            return Ok(TWO_STANDBYS);
+            let of_primary = Record::newest(&primary, theirs).await?;
+            self.check_not_taken(of_primary.as_ref())?;
+            if of_primary.is_some() || role.fault.is_some_and(|fault| !fault.lets_keys_pass()) {
+                return Ok(TWO_STANDBYS);
+            }
+            // The primary is only fenced. Follow it once health shows that. A cluster below level 3 stores no fault, so
+            // only its lag can show that no site takes writes.
+            if role.fault != Some(StandbyFault::PrimaryFenced) {
+                *epoch = self.own.client.timestamp().await?;
+                let owner = Owner::claim_with(&self.own, role, *epoch).await?;
+                return self.publish(StandbyFault::PrimaryFenced, owner, record).await.map(|()| TWO_STANDBYS);
+            }
         }
         *epoch = self.own.client.timestamp().await?;
         // The checks above have passed, so a fault that has stopped an earlier replicator or a switchover has ended.

@@ -506,6 +506,7 @@ scenes! {
     a_replicator_loses_its_route: 0;
     // Rights differ, or users are not copied, and nobody is told (M20).
     both_sites_hear_of_a_fault: 0;
+    a_new_replicator_finds_a_fence: 0;
     // A stopped replicator advises a second primary, or a remedy is refused (M20).
     a_stopped_replicator_is_brought_back: 0;
     // Two standbys remain, and each remedy is refused (M16).

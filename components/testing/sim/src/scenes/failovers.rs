@@ -192,6 +192,19 @@ pub(super) fn both_sites_hear_of_a_fault(stage: &mut StagedCluster<'_>) -> Playe
     })
 }
 
+/// The primary is fenced while no replicator runs. Later the fence is undone.
+pub(super) fn a_new_replicator_finds_a_fence(stage: &mut StagedCluster<'_>) -> Played {
+    with_sites(stage, |sites| {
+        drop(sites.create()?);
+        sites.run("a fence", |both| async move { both.at(0).fence().await })?;
+        let _replicator = sites.replicate(1, Options::default());
+        sites.expect_fault(Some(StandbyFault::PrimaryFenced))?;
+        sites.catch_up(1)?;
+        sites.run("the end of the fence", |both| async move { both.at(0).failover(false).await })?;
+        sites.expect_fault(None)
+    })
+}
+
 /// The standby's hold is removed, and later the primary's history ends. The primary stays whole, so the remedies must
 /// bring the standby back, and none may be a failover.
 pub(super) fn a_stopped_replicator_is_brought_back(stage: &mut StagedCluster<'_>) -> Played {

@@ -293,6 +293,7 @@ pub const SCENES: &[Scene] = &[
     scene!(failovers::the_primary_gets_other_servers),
     scene!(failovers::a_replicator_loses_its_route),
     scene!(failovers::both_sites_hear_of_a_fault),
+    scene!(failovers::a_new_replicator_finds_a_fence),
     scene!(failovers::a_stopped_replicator_is_brought_back),
     scene!(failovers::the_history_ends_after_an_interrupted_switchover),
     scene!(failovers::the_standby_is_recovered_after_an_interrupted_switchover),
