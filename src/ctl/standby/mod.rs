@@ -59,10 +59,9 @@ pub async fn run(args: &CtlArgs, admin: &AdminClient, output: Output, wanted: &S
             StandbyCommand::Verify => verify(&standby, &clusters, output).await,
             StandbyCommand::Switchover { .. } => {
                 if let Some(Status { address, .. }) = standby.status().await? {
-                    if admin.gc_state().await?.standby.and_then(|it| it.fault) == Some(StandbyFault::PrimaryFenced) {
-                        tell(
-                            "The primary is fenced already. If a third cluster has taken over, both then take writes.",
-                        );
+                    let fault = admin.gc_state().await?.standby.and_then(|it| it.fault);
+                    if matches!(fault, Some(StandbyFault::PrimaryFenced | StandbyFault::Switching)) {
+                        tell("The primary may be fenced. If a third cluster has taken over, both then take writes.");
                     }
                     let address = printable(&address);
                     confirm(

@@ -89,6 +89,7 @@ pub enum Condition {
     LostForGood,
     PrimaryLost,
     NotWanted,
+    NoTakeover,
 }
 
 #[derive(Clone, Debug, Deserialize)]

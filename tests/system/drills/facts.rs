@@ -26,7 +26,8 @@ impl Facts<'_> {
             _ => &self.world[self.problem.side],
         };
         let holds = match condition {
-            None => true,
+            // A drill has at most one standby.
+            None | Some(Condition::NoTakeover) => true,
             Some(Condition::LostForGood) if gives_up_standby(act) || act.words().first() == Some(&"standby") => {
                 self.is_partner_lost(site)
             }

@@ -30,6 +30,8 @@ pub enum Condition {
     PrimaryLost,
     /// Nobody needs what the step gives up.
     NotWanted,
+    /// No other standby of the same primary has become a primary.
+    NoTakeover,
 }
 
 /// One step against a problem. A step that cannot be undone always has a condition.

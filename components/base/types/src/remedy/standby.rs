@@ -23,10 +23,14 @@ impl StandbyFault {
             Self::PrimaryReplaced | Self::PrimaryFenced => {
                 vec![failover(Condition::PrimaryLost), Remedy::inspect(Self::PAGE)]
             }
-            // A fenced primary is no primary, but it may have writes that the standby lacks.
-            Self::Switching => {
-                vec![Remedy::run("standby switchover"), Remedy::RepairSiteLink, failover(Condition::LostForGood)]
-            }
+            // A fenced primary is no primary, but it may have writes that the standby lacks. Another standby may
+            // have taken its place meanwhile, and neither of these two clusters would know.
+            Self::Switching => vec![
+                Remedy::run_if("standby switchover", Condition::NoTakeover),
+                Remedy::RepairSiteLink,
+                failover(Condition::LostForGood),
+                Remedy::inspect(Self::PAGE),
+            ],
             Self::UsersLate | Self::Other => vec![Remedy::inspect(Self::PAGE)],
         }
     }
@@ -52,5 +56,13 @@ mod tests {
             StandbyFault::PrimaryFenced,
         ];
         assert_eq!(Vec::from_iter(with_failover), expected);
+    }
+
+    #[test]
+    fn no_promotion_is_advised_without_a_condition() {
+        for remedy in StandbyFault::ALL.into_iter().flat_map(StandbyFault::remedies) {
+            let Remedy::Run { args, only_if: None } = remedy else { continue };
+            assert!(!args.iter().any(|word| word == "switchover" || word == "failover"), "{args:?}");
+        }
     }
 }

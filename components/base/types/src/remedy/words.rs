@@ -136,6 +136,7 @@ fn premise(remedy: &Remedy, condition: Condition) -> String {
     match condition {
         Condition::LostForGood => format!("{thing} lost for good"),
         Condition::NotWanted => format!("{thing} no longer needed"),
+        Condition::NoTakeover => "no other standby has taken over".to_owned(),
         Condition::PrimaryLost => "no other cluster is the primary".to_owned(),
     }
 }

@@ -431,7 +431,7 @@ fn a_failover_is_listed_only_where_it_is_accepted_and_makes_no_second_primary() 
     );
     assert_eq!(kinds(&standby_with(Some(StandbyFault::Switching), 1)), [Kind::StandbyBehind]);
     let stopped = remedies(&standby_with(Some(StandbyFault::Switching), 60), Kind::StandbyUnfit);
-    assert_eq!(stopped[0], json!({ "do": "run", "args": ["standby", "switchover"] }));
+    assert_eq!(stopped[0], json!({ "do": "run", "args": ["standby", "switchover"], "if": "no-takeover" }));
 
     let fenced = |silent_seconds| {
         let standby = Standby { lag_seconds: None, silent_seconds, is_consistent: true, fault: None };
