@@ -1,9 +1,13 @@
 //! The port's bounds, its certificates, its metrics, and its keys after a restore.
 
+use std::time::Duration;
+
 use futures::StreamExt;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use testkit::ports::free_address;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
 use super::calls::{Endpoint, Wire, base64, number, revision};
 use super::{Fronts, await_health};
@@ -24,6 +28,22 @@ pub fn with(mut request: Value, name: &str, value: impl Into<Value>) -> Value {
 #[track_caller]
 fn assert_error(answer: &Value, part: &str) {
     assert!(answer["error"].as_str().is_some_and(|error| error.contains(part)), "{part}: {answer}");
+}
+
+#[test]
+fn a_client_of_the_gateway_keeps_its_connection_through_half_a_minute_of_sleep() {
+    run(async {
+        let fronts = Fronts::single(ClusterShape::default()).await;
+        let address = &fronts.addresses[0];
+        let request = |headers: &str| format!("GET /livez HTTP/1.1\r\nHost: {address}\r\n{headers}\r\n");
+        let mut socket = TcpStream::connect(address).await.unwrap();
+        socket.write_all(request("").as_bytes()).await.unwrap();
+        tokio::time::sleep(Duration::from_secs(33)).await;
+        socket.write_all(request("Connection: close\r\n").as_bytes()).await.unwrap();
+        let mut answers = String::new();
+        socket.read_to_string(&mut answers).await.unwrap();
+        assert_eq!(answers.matches("200 OK").count(), 2, "{answers}");
+    });
 }
 
 #[test]

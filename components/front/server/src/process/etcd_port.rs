@@ -35,6 +35,9 @@ const PROBE_AFTER_S: libc::c_int = 60;
 /// As in etcd. A client may pause for long, and the system's probes find dead machines.
 const PING_INTERVAL: Duration = Duration::from_secs(2 * 3600);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
+/// An idle connection of HTTP/1 ends after this time. A request that leaves at that moment is lost, and clients do not
+/// repeat a POST. So the time is long, and is no period that a program would choose for its sleep.
+const HEAD_TIMEOUT: Duration = Duration::from_secs(11 * 60 + 7);
 /// A stop waits so long for the calls in flight, and for clients that read nothing.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -155,6 +158,7 @@ impl EtcdPort {
             window_bytes: config.connection_window_bytes(),
             ping_interval: PING_INTERVAL,
             ping_timeout: PING_TIMEOUT,
+            head_timeout: HEAD_TIMEOUT,
             shortcut: Some(shortcut),
             admission: Some(authorizer.admission(rights::Port::Etcd, Bounds::clients().connections)),
         };

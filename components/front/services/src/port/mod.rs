@@ -91,6 +91,8 @@ pub struct Settings {
     pub ping_interval: Duration,
     /// The connection is closed if a ping has no answer within this time.
     pub ping_timeout: Duration,
+    /// A connection of HTTP/1 is closed if it waits so long for the whole head of its next request.
+    pub head_timeout: Duration,
     /// Serves the port's short calls in the task of their connection.
     pub shortcut: Option<Shortcut>,
     /// Decides which connections are served. With `None`, all are.
@@ -103,6 +105,7 @@ impl Default for Settings {
             window_bytes: limits::CONNECTION_WINDOW_BYTES,
             ping_interval: limits::PROBE_INTERVAL,
             ping_timeout: limits::PROBE_TIMEOUT,
+            head_timeout: Duration::from_secs(30),
             shortcut: None,
             admission: None,
         }
@@ -177,8 +180,9 @@ async fn converse(
         Ok(true) => http2::serve(socket, &settings, handle, stopped).await,
         Ok(false) => {
             let service = service_fn(|request: Request<Incoming>| handle(request.map(Body::new)).never_error());
-            let mut serving =
-                pin!(http1::Builder::new().timer(TokioTimer::new()).serve_connection(TokioIo::new(socket), service));
+            let mut builder = http1::Builder::new();
+            builder.timer(TokioTimer::new()).header_read_timeout(settings.head_timeout);
+            let mut serving = pin!(builder.serve_connection(TokioIo::new(socket), service));
             tokio::select! {
                 biased;
                 _ = &mut serving => return,
