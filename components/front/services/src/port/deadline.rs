@@ -32,12 +32,12 @@ fn parse(value: &[u8]) -> Option<Duration> {
     Some(unit * count)
 }
 
-/// Cancels a call whose response has not begun within the limit. A stream of answers that has begun is not limited
+/// Ends a call whose response has not begun within the limit. A stream of answers that has begun is not limited
 /// here, because its client ends it.
 pub(super) async fn within(limit: Option<Duration>, answer: BoxFuture<'static, Response>) -> Response {
     match limit {
         Some(limit) => {
-            timeout(limit, answer).await.unwrap_or_else(|_| Status::cancelled("Timeout expired").into_http())
+            timeout(limit, answer).await.unwrap_or_else(|_| Status::deadline_exceeded("Timeout expired").into_http())
         }
         None => answer.await,
     }
@@ -59,6 +59,13 @@ mod tests {
                 assert_eq!(read.map(|limit| limit.as_nanos()), Some(u128::from(count) * nanos), "{count}{unit}");
             }
         }
+    }
+
+    #[tokio::test]
+    async fn a_late_call_ends_with_the_code_of_a_deadline() {
+        let response = within(Some(Duration::from_millis(1)), Box::pin(std::future::pending())).await;
+        let code = Status::from_header_map(response.headers()).map(|status| status.code());
+        assert_eq!(code, Some(tonic::Code::DeadlineExceeded));
     }
 
     #[test]
