@@ -39,6 +39,9 @@ fn a_server_without_a_quorum_sends_renewals_away_and_tells_what_it_knows() {
         served(&port, "kv/range", local.clone()).await;
         let members = served(&port, "cluster/member/list", json!({ "linearizable": true })).await;
         let mut renewals = idle_renewals(address).await;
+        let checks = ["/readyz/linearizable_read", "/readyz/serializable_read", "/livez/serializable_read"];
+        let statuses = || join_all(checks.map(|path| async move { http::get(address, path).await.unwrap().0 }));
+        assert_eq!(statuses().await, [200, 200, 200]);
 
         fronts.cluster.stores[1..].iter_mut().for_each(|store| store.kill());
         assert_eq!(renewals.message().await.unwrap_err().message(), "etcdserver: no leader");
@@ -48,7 +51,9 @@ fn a_server_without_a_quorum_sends_renewals_away_and_tells_what_it_knows() {
         assert_eq!(served(&port, "cluster/member/list", json!({})).await["members"], members["members"]);
         assert_eq!(served(&port, "maintenance/status", json!({})).await["errors"][0], "etcdserver: no leader");
         assert_eq!(http::json(address, "/health?serializable=true").await.unwrap()["health"], "true");
+        assert_eq!(statuses().await, [503, 200, 200]);
         assert_eq!(http::metric(address, "etcd_server_has_leader").await, Ok(0.0));
+        assert!(http::metric(address, "process_resident_memory_bytes").await.unwrap() > 1e6);
     });
 }
 

@@ -98,7 +98,8 @@ const STATUS: Table = &[
 /// A path of the gateway has the rule of its call.
 #[rustfmt::skip]
 const ETCD: Table = &[
-    (Anyone, "GET /", "version metrics health readyz livez"),
+    (Anyone, "GET /", "version metrics health readyz readyz/linearizable_read readyz/serializable_read livez
+        livez/serializable_read"),
     (Anyone, "rpc /grpc.health.v1.Health/", "Check Watch"),
     (Anyone, "rpc /etcdserverpb.Auth/", "Authenticate AuthStatus"),
     // Patroni asks for the members before it logs in.

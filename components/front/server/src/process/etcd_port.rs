@@ -25,6 +25,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::listen::listen;
+use super::memory::resident_bytes;
 use super::runtime::NodeRuntime;
 use crate::config::Config;
 use crate::error::NodeError;
@@ -129,7 +130,8 @@ impl EtcdPort {
         let metrics = (EtcdMetrics::new(registry, ident.store), LeaseMetrics::new(registry, ident.store));
         let front = Front::start(client, settings, metrics, logger.clone());
         let guard = Guard::new([config.etcd.addr.as_str(), &self.address]);
-        let member = Member::start(front, config.etcd.version.clone(), store.clone(), pd.clone(), used_bytes);
+        let version = config.etcd.version.clone();
+        let member = Member::start(front, version, store.clone(), pd.clone(), used_bytes, resident_bytes);
         let (routes, shortcut) = routes(
             Arc::clone(&member),
             bounds,

@@ -27,7 +27,8 @@ pub fn watch(budget_bytes: u64) -> io::Result<()> {
     thread::Builder::new().name("memory".to_owned()).spawn(watch).map(drop)
 }
 
-fn resident_bytes() -> Option<u64> {
+/// Returns the memory of this process that is in RAM.
+pub(super) fn resident_bytes() -> Option<u64> {
     let pages: u64 = fs::read_to_string("/proc/self/statm").ok()?.split(' ').nth(1)?.parse().ok()?;
     Some(pages * rustix::param::page_size() as u64)
 }

@@ -30,8 +30,12 @@ pub(super) fn need(port: Port, method: &Method, path: &str) -> Need<'static> {
     match port {
         Port::Main => main_page(&parts),
         Port::Status => status_page(&parts),
-        Port::Etcd if matches!(path, "version" | "metrics" | "health" | "readyz" | "livez") => Nothing,
-        Port::Etcd => Root,
+        Port::Etcd => match parts[..] {
+            ["version" | "metrics" | "health" | "readyz" | "livez"]
+            | ["readyz", "linearizable_read"]
+            | ["readyz" | "livez", "serializable_read"] => Nothing,
+            _ => Root,
+        },
     }
 }
 

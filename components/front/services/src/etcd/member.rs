@@ -44,6 +44,8 @@ pub struct Member {
     pd: PdClient,
     /// The bytes of the store on its disk.
     used_bytes: IntGauge,
+    /// Returns the memory of this process that is in RAM, if the system tells it.
+    resident_bytes: fn() -> Option<u64>,
     state: watch::Sender<State>,
     /// The list of members as it was last read from the cluster.
     members: Mutex<Vec<pb::Member>>,
@@ -59,10 +61,18 @@ struct State {
 
 impl Member {
     /// Starts a task that probes the cluster until the runtime ends.
-    pub fn start(front: Front, version: String, store: StoreHandle, pd: PdClient, used_bytes: IntGauge) -> Arc<Self> {
+    pub fn start(
+        front: Front,
+        version: String,
+        store: StoreHandle,
+        pd: PdClient,
+        used_bytes: IntGauge,
+        resident_bytes: fn() -> Option<u64>,
+    ) -> Arc<Self> {
         let members = Mutex::new(vec![front.member()]);
         let (state, refused_at) = Default::default();
-        let member = Arc::new(Self { front, version, store, pd, used_bytes, state, members, refused_at });
+        let member =
+            Arc::new(Self { front, version, store, pd, used_bytes, resident_bytes, state, members, refused_at });
         let own = Arc::clone(&member);
         tokio::spawn(async move { join(own.probe(), own.follow_members()).await });
         member
@@ -208,10 +218,13 @@ impl Member {
             ("debugging_mvcc_watcher_total", "untyped", "", own.watchers.get()),
             ("debugging_mvcc_slow_watcher_total", "untyped", "", own.slow_watchers.get()),
         ];
-        metrics
-            .map(|(name, kind, labels, value)| {
-                format!("# HELP etcd_{name} As in etcd.\n# TYPE etcd_{name} {kind}\netcd_{name}{labels} {value}\n")
-            })
-            .concat()
+        let text = |name: &str, kind: &str, labels: &str, value: i64| {
+            format!("# HELP {name} As in etcd.\n# TYPE {name} {kind}\n{name}{labels} {value}\n")
+        };
+        let page = metrics.map(|(name, kind, labels, value)| text(&format!("etcd_{name}"), kind, labels, value));
+        // `etcdctl check datascale` reads this metric.
+        let resident =
+            (self.resident_bytes)().map(|bytes| text("process_resident_memory_bytes", "gauge", "", bytes as i64));
+        page.into_iter().chain(resident).collect()
     }
 }

@@ -77,7 +77,10 @@ pub fn routes(
         .route("/metrics", get(async |State(service): State<Arc<Service>>| service.member.metrics()))
         .route("/health", get(health))
         .route("/readyz", get(readiness))
-        .route("/livez", get(async || "ok\n"))
+        .route("/readyz/linearizable_read", get(readiness))
+        .route("/readyz/serializable_read", get(liveness))
+        .route("/livez", get(liveness))
+        .route("/livez/serializable_read", get(liveness))
         .fallback(any(unserved))
         .layer(from_fn_with_state(Arc::clone(&service), admit));
     let mut grpc = Router::new();
@@ -159,6 +162,11 @@ async fn health(State(service): State<Arc<Service>>, uri: Uri) -> Response {
             (StatusCode::SERVICE_UNAVAILABLE, Json(json!({ "health": "false", "reason": error }))).into_response()
         }
     }
+}
+
+/// Answers the checks that need no quorum in etcd.
+async fn liveness() -> &'static str {
+    "ok\n"
 }
 
 async fn readiness(State(service): State<Arc<Service>>) -> (StatusCode, String) {
