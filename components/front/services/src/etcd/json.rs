@@ -53,7 +53,12 @@ impl FromJson for i64 {
         // Lua writes numbers as floats with 14 digits. A larger float may be a rounded revision, and is refused.
         let whole = || value.as_f64().filter(|number| number.fract() == 0.0 && number.abs() < 1e14);
         let number = value.as_i64().or_else(|| value.as_str()?.parse().ok()).or_else(|| Some(whole()? as Self));
-        number.ok_or_else(|| "give a whole number of 64 bits, bare or as a string".to_owned())
+        number.ok_or_else(|| match value.as_f64() {
+            Some(float) if value.is_f64() && float.abs() >= 1e14 => {
+                format!("{float:e} may be rounded: write all its digits, in Lua by cjson's encode_number_precision(16)")
+            }
+            _ => "give a whole number of 64 bits, bare or as a string".to_owned(),
+        })
     }
 }
 
@@ -401,5 +406,7 @@ mod tests {
         }
         let numbers = [30.0, 30.5, 9.041_848_786_657_3e14].map(|number| i64::from_json(&json!(number)).ok());
         assert_eq!(numbers, [Some(30), None, None]);
+        let refusal = i64::from_json(&json!(9.041_848_786_657_3e14)).unwrap_err();
+        assert!(refusal.starts_with("9.0418487866573e14 may be rounded"), "{refusal}");
     }
 }
