@@ -43,6 +43,10 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: key, mountPath: /etc/raftyard-backup, readOnly: true}
+            - {name: temporary, mountPath: /var/tmp}
       volumes:
+        # A restore or a comparison that runs in this pod keeps large changes in a temporary file.
+        - name: temporary
+          emptyDir: {}
         - name: key
           secret: {secretName: raftyard-backup-key, defaultMode: 0440}

@@ -101,7 +101,7 @@ class Pod(Host):
         self.variables = dict(secret_variables or {})
         for it in self.container["env"]:
             self.variables[it["name"]] = it["value"] if "value" in it else fields[it["valueFrom"]["fieldRef"]["fieldPath"]]
-        secrets = {volume["name"]: volume["secret"]["secretName"] for volume in template["spec"]["volumes"]}
+        secrets = {volume["name"]: volume["secret"]["secretName"] for volume in template["spec"]["volumes"] if "secret" in volume}
         Path(name).mkdir()
         os.chown(name, USER, USER)
         self.mounts = ["--bind", name, "/folder"] if secret_variables else []
