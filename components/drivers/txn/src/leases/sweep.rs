@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use observe::LeaseMetrics;
 use slog::{Logger, warn};
-use types::{KeyRange, planted};
+use types::{KeyRange, planted, successor};
 
 use super::registry::{Leases, options};
 use super::tickets::sealed_claims;
@@ -22,8 +22,8 @@ use crate::transaction::Transaction;
 
 /// The scan for one page of entries. Each page is swept in one transaction.
 const PAGE: VersionScan = VersionScan { limit: 256, is_backward: false, keys_only: false };
-/// The pause after a page, for each entry that stays. Stale entries cause no pause, so the sweep gets quicker when they
-/// pile up.
+/// The pause after a page, for each entry that is checked and stays. Stale and young entries cause no pause, so the
+/// sweep gets quicker when they pile up.
 const PAUSE: Duration = Duration::from_millis(2);
 
 impl Leases {
@@ -48,13 +48,19 @@ impl Leases {
             if !is_mine() {
                 continue;
             }
+            let is_first_page = rest.is_none();
             let range = rest.clone().unwrap_or_else(|| self.records.all_listed());
             let swept = async {
-                let (snapshot, page, beyond) = self.page(range).await?;
+                let (snapshot, page, beyond) = self.page(range, period).await?;
                 // Advance the position before the listed keys are read. Otherwise one unavailable region would stop the
                 // sweep at this page for ever.
-                rest = beyond;
-                Ok::<_, Error>((page.len(), self.remove_stale(&snapshot, &page, period).await?))
+                rest = match beyond {
+                    // A pass ends at the entry that was the last one at its start. Otherwise it could follow new
+                    // entries for ever, and would never return to the earlier ones.
+                    Some(beyond) if is_first_page => up_to_last_key(&snapshot, beyond).await?,
+                    beyond => beyond,
+                };
+                Ok::<_, Error>((page.len(), self.remove_stale(&snapshot, &page).await?))
             };
             match swept.await {
                 Ok((listed, removed)) => {
@@ -69,24 +75,29 @@ impl Leases {
     /// Sweeps the first page of entries now, whatever their age. Returns how many entries it has removed.
     #[doc(hidden)]
     pub async fn sweep_now(&self) -> Result<usize, Error> {
-        let (snapshot, page, _) = self.page(self.records.all_listed()).await?;
-        self.remove_stale(&snapshot, &page, Duration::ZERO).await
+        let (snapshot, page, _) = self.page(self.records.all_listed(), Duration::ZERO).await?;
+        self.remove_stale(&snapshot, &page).await
     }
 
-    /// Returns a fresh snapshot, its first page of entries in `range`, and the rest of the range if there is one.
-    async fn page(&self, range: KeyRange) -> Result<(Snapshot, Vec<Versioned>, Option<KeyRange>), Error> {
+    /// Reads the first page of `range` in a fresh snapshot. Returns the snapshot, the entries of the page that are at
+    /// least `min_age` old, and the rest of the range if there is one.
+    async fn page(
+        &self,
+        range: KeyRange,
+        min_age: Duration,
+    ) -> Result<(Snapshot, Vec<Versioned>, Option<KeyRange>), Error> {
         let cluster = self.client.cluster().in_background();
         let snapshot = Snapshot::new(cluster.clone(), cluster.timestamp().await?);
-        let (page, rest) = snapshot.scan_versioned(range, PAGE).await?;
+        let (mut page, rest) = snapshot.scan_versioned(range, PAGE).await?;
+        page.retain(|entry| snapshot.timestamp().since(entry.commit) >= min_age);
         Ok((snapshot, page, rest))
     }
 
-    /// Deletes the stale entries of a page that are at least `min_age` old. Returns how many it has deleted.
-    async fn remove_stale(&self, snapshot: &Snapshot, page: &[Versioned], min_age: Duration) -> Result<usize, Error> {
+    /// Deletes the stale entries of a page. Returns how many it has deleted.
+    async fn remove_stale(&self, snapshot: &Snapshot, page: &[Versioned]) -> Result<usize, Error> {
         let cluster = snapshot.cluster.clone();
         let start_ts = snapshot.timestamp();
-        let old = page.iter().filter(|entry| start_ts.since(entry.commit) >= min_age);
-        let mut listed = Vec::from_iter(old.map(|entry| (entry.key.clone(), entry.value.clone())));
+        let mut listed = Vec::from_iter(page.iter().map(|entry| (entry.key.clone(), entry.value.clone())));
         // Find the stale entries by a plain read first, and seal only their leases. A seal makes the leased puts that
         // are on their way retry.
         let mut stale = claims(snapshot, &listed).await?;
@@ -108,4 +119,11 @@ impl Leases {
             result => result.map(|_| stale.len()),
         }
     }
+}
+
+/// Cuts a range behind its last key. Returns `None` if the range has no key.
+async fn up_to_last_key(snapshot: &Snapshot, range: KeyRange) -> Result<Option<KeyRange>, Error> {
+    let scan = VersionScan { limit: 1, is_backward: true, keys_only: true };
+    let (last, _) = snapshot.scan_versioned(range.clone(), scan).await?;
+    Ok(last.first().map(|last| KeyRange::new(range.start, successor(&last.key))))
 }

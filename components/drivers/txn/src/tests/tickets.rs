@@ -105,6 +105,38 @@ fn the_reaper_sweeps_the_old_stale_entries_of_all_pages() {
 }
 
 #[test]
+fn a_pass_of_the_sweep_ends_although_the_lists_grow_faster_than_it_walks() {
+    let (mut world, leases) = world();
+    let metrics = LeaseMetrics::new(&Registry::new(), StoreId(1));
+    list(&mut world, &leases, "a", 1, [false, true, true]);
+    list(&mut world, &leases, "b", 1500, [false, true, false]);
+    world.pass(2 * SECOND);
+    let _reaper = leases.clone().with_sweep(SECOND).start_reaper(metrics.clone(), &observe::discard_logger());
+    world.pass(2 * SECOND);
+    assert_eq!(metrics.swept.get(), 1, "the first pass has begun");
+    // Only the next pass can find this entry.
+    list(&mut world, &leases, "a", 1, [false, true, true]);
+    for step in 0..60 {
+        list(&mut world, &leases, &format!("c{step:02}"), 100, [false, true, false]);
+        world.pass(SECOND / 10);
+    }
+    assert_eq!(metrics.swept.get(), 2);
+}
+
+#[test]
+fn young_entries_do_not_slow_the_sweep() {
+    let (mut world, leases) = world();
+    let metrics = LeaseMetrics::new(&Registry::new(), StoreId(1));
+    list(&mut world, &leases, "old", 1, [false, true, true]);
+    world.pass(10 * SECOND);
+    let _reaper = leases.clone().with_sweep(10 * SECOND).start_reaper(metrics.clone(), &observe::discard_logger());
+    world.pass(5 * SECOND);
+    list(&mut world, &leases, "new", 3000, [false, true, true]);
+    world.pass(7 * SECOND);
+    assert_eq!(metrics.swept.get(), 1);
+}
+
+#[test]
 fn the_sweep_passes_a_page_whose_keys_it_cannot_read() {
     let (mut world, leases) = world();
     let metrics = LeaseMetrics::new(&Registry::new(), StoreId(1));
