@@ -26,6 +26,9 @@ use crate::transaction::{Transaction, TxnOptions};
 
 /// The most keys that one transaction of a revoke deletes.
 pub(super) const MAX_KEYS_AT_ONCE: usize = if cfg!(test) { 16 } else { 4096 };
+/// The first step reads past so many times more stale entries than it deletes, to find the keys behind them. So the
+/// keys go at the moment at which their lease ends.
+const READ_AHEAD_FACTOR: usize = 16;
 /// After this number of conflicts, a revoke first ends the lease in a transaction that reads and deletes none of its
 /// keys. Otherwise a stream of leased puts could keep the lease alive for ever.
 const MAX_CONFLICTS: usize = 4;
@@ -153,7 +156,9 @@ impl Leases {
         let records = &self.records;
         let start_ts = txn.start().await?;
         let snapshot = self.client.snapshot(txn.read_ts().unwrap_or(start_ts));
-        let Part { claims, is_last } = self.next_part(txn, &snapshot, id, limit).await?;
+        let is_living = found.is_some_and(|countdown| !countdown.has_ended());
+        let most_stale = if is_living { READ_AHEAD_FACTOR * limit } else { limit };
+        let Part { claims, is_last } = self.next_part(txn, &snapshot, id, limit, most_stale).await?;
         for (entry, attachment) in claims {
             self.unlist(txn, &entry, &attachment);
             match attachment {
@@ -179,16 +184,18 @@ impl Leases {
 
     /// Reads the entries that one transaction deletes: those of up to `limit` keys, and up to `limit` stale ones. Where
     /// lists have tickets, stale entries do not count as keys, because etcd deletes a lease's keys in one revision
-    /// (X18).
+    /// (X18). The search for keys then ends after `most_stale` stale entries.
     async fn next_part(
         &self,
         txn: &Transaction,
         snapshot: &Snapshot,
         id: LeaseId,
         limit: usize,
+        most_stale: usize,
     ) -> Result<Part, Error> {
         let mut rest = KeyRange::prefix(self.records.listed(id, &[]));
         let mut found = Vec::new();
+        let mut stale = 0;
         loop {
             // Scan through `txn`, so that the commit validates this scan, and no key can join the lease meanwhile
             // (T24). The `planted!` branches here and below are deliberate bugs for tests, and never run in production.
@@ -202,20 +209,26 @@ impl Leases {
             // The listed keys are read outside of `txn`, so the commit does not validate these reads. The prewrite
             // checks each key that is deleted. A key that stays may change all the time, and would starve a revoke that
             // validated it.
-            if planted!("revoke-unfenced") {
-                found.extend(claims(snapshot, &listed).await?);
+            let checked = if planted!("revoke-unfenced") {
+                claims(snapshot, &listed).await?
             } else {
-                found.extend(sealed_claims(snapshot, &listed).await?);
+                sealed_claims(snapshot, &listed).await?
+            };
+            for (entry, attachment) in checked {
+                stale += usize::from(attachment.is_stale());
+                if stale <= limit || !attachment.is_stale() {
+                    found.push((entry, attachment));
+                }
             }
             let is_whole = listed.len() < limit;
             let may_go_on = !is_whole && self.records.has_tickets() && !planted!("stale-entries-count");
             match listed.last() {
                 Some((last, _)) if may_go_on => rest.start = successor(last),
-                _ => return Ok(Part::of(found, limit, is_whole)),
+                _ => return Ok(Part::of(found, limit, is_whole && stale <= limit)),
             }
             if keys_in(&found, limit).len() == limit {
                 return Ok(Part::of(found, limit, false));
-            } else if found.iter().filter(|(_, attachment)| attachment.is_stale()).count() >= limit {
+            } else if stale >= most_stale {
                 // Delete only stale entries in this step. The lease may have so few keys that they must all go in one
                 // revision, so they wait until one step can read the whole list.
                 found.retain(|(_, attachment)| attachment.is_stale());
@@ -242,21 +255,13 @@ struct Part {
 }
 
 impl Part {
-    /// Selects the entries of the first `limit` keys, and the first `limit` stale entries. `is_whole` says whether
-    /// `claims` reaches the end of the lease's list.
-    fn of(claims: Vec<(Entry, Attachment)>, limit: usize, is_whole: bool) -> Self {
+    /// Selects the stale entries, and the entries of the first `limit` keys. `is_whole` says whether `claims` has all
+    /// entries of the lease's list.
+    fn of(mut claims: Vec<(Entry, Attachment)>, limit: usize, is_whole: bool) -> Self {
         let keys = keys_in(&claims, limit);
         let count = claims.len();
-        let mut stale = 0;
-        let mut taken = Vec::new();
-        for (entry, attachment) in claims {
-            stale += usize::from(attachment.is_stale());
-            let fits = if attachment.is_stale() { stale <= limit } else { keys.contains(&entry.key) };
-            if fits {
-                taken.push((entry, attachment));
-            }
-        }
-        Self { is_last: is_whole && taken.len() == count, claims: taken }
+        claims.retain(|(entry, attachment)| attachment.is_stale() || keys.contains(&entry.key));
+        Self { is_last: is_whole && claims.len() == count, claims }
     }
 }
 

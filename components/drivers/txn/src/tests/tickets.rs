@@ -71,6 +71,28 @@ fn neither_stale_nor_double_entries_divide_a_revoke() {
 }
 
 #[test]
+fn the_keys_behind_many_stale_entries_go_when_their_lease_ends() {
+    let (mut world, leases) = world();
+    list(&mut world, &leases, "a", 200, [false, true, true]);
+    list(&mut world, &leases, "b", 3, [false, true, false]);
+    let txn = begin(&mut world, &leases);
+    assert!(!world.run(leases.revoke_in(&txn, ID)).unwrap(), "stale entries remain");
+    world.run(txn.commit()).unwrap();
+    assert_eq!(world.run(leases.time_to_live(ID)).unwrap(), None);
+    assert_eq!([count(&mut world, &leases, "etcd/k/b"), count(&mut world, &leases, "etcd/l/k/")], [0, 200 - 16]);
+    assert!(revoke(&mut world, &leases).is_empty());
+}
+
+#[test]
+fn keys_before_and_behind_too_many_stale_entries_still_go_in_one_revision() {
+    let (mut world, leases) = world();
+    list(&mut world, &leases, "a", 2, [false, true, false]);
+    list(&mut world, &leases, "b", 300, [false, true, true]);
+    list(&mut world, &leases, "c", 3, [false, true, false]);
+    assert_eq!(revoke(&mut world, &leases), [5]);
+}
+
+#[test]
 fn a_revoke_of_many_keys_with_tickets_has_bounded_parts() {
     let (mut world, leases) = world();
     list(&mut world, &leases, "a", 5, [false, true, true]);
