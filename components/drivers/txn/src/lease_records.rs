@@ -193,10 +193,11 @@ impl Records {
         KeyRange::new(self.ownership(&keys.start), end)
     }
 
-    /// Returns the records of a new lease that no user owns. The restore of an etcd snapshot writes them directly,
-    /// which is safe because no reaper runs yet (M4).
-    pub fn of_grant(&self, id: LeaseId, ttl: Duration, now: Timestamp) -> [(Bytes, Bytes); 2] {
-        [(self.living(id), Bytes::new()), (self.countdown(id), Countdown::full(ttl, now).encode().into())]
+    /// Returns the records of a lease that no user owns, and of whose TTL the time `left` remains. The restore of an
+    /// etcd snapshot writes them directly, which is safe because no reaper runs yet (M4).
+    pub fn of_grant(&self, id: LeaseId, ttl: Duration, left: Duration, now: Timestamp) -> [(Bytes, Bytes); 2] {
+        let countdown = Countdown { left, ..Countdown::full(ttl, now) };
+        [(self.living(id), Bytes::new()), (self.countdown(id), countdown.encode().into())]
     }
 
     /// Returns the entry and the ownership record that attach a key to a lease from `of_grant`.
@@ -204,11 +205,11 @@ impl Records {
         [(self.listed(id, key), Bytes::new()), (self.ownership(key), Ownership::new(id, value).encode().into())]
     }
 
-    /// Decodes a TTL record. Returns its lease, and the time that a keep-alive gives, which is zero if the lease has
-    /// ended.
-    pub fn granted(key: &[u8], record: &[u8]) -> Option<(LeaseId, Duration)> {
+    /// Decodes a TTL record. Returns its lease, the time that a keep-alive gives, and the time that was left when the
+    /// record was written. Both times are zero if the lease has ended.
+    pub fn granted(key: &[u8], record: &[u8]) -> Option<(LeaseId, Duration, Duration)> {
         let countdown = Countdown::decode(record)?;
-        Some((id_in(key)?, if countdown.has_ended() { Duration::ZERO } else { countdown.ttl }))
+        Some((id_in(key)?, if countdown.has_ended() { Duration::ZERO } else { countdown.ttl }, countdown.left))
     }
 
     /// Decodes an ownership record. Returns its lease if the record's hash fits `value`.

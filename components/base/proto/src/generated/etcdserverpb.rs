@@ -784,6 +784,12 @@ pub struct SavedLease {
     pub id: i64,
     #[prost(int64, tag = "2")]
     pub ttl: i64,
+    /// The remaining seconds at etcd's last checkpoint; 0 without a checkpoint.
+    #[prost(int64, tag = "3")]
+    pub remaining_ttl: i64,
+    /// The same for Raftyard's last checkpoint. etcd ignores this field.
+    #[prost(int64, tag = "1000")]
+    pub checkpoint: i64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SavedUser {

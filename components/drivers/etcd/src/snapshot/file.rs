@@ -45,7 +45,8 @@ pub struct SnapshotFile<'a> {
     source: &'a dyn Source,
     keys: BTreeMap<Bytes, Version>,
     index_bytes: u64,
-    pub(super) leases: BTreeMap<LeaseId, Duration>,
+    /// The TTL of each lease, and the part of it that remains.
+    pub(super) leases: BTreeMap<LeaseId, (Duration, Duration)>,
     /// The newest revision that the snapshot's cluster had given.
     pub revision: i64,
     /// The users, the roles, and whether authentication was on.
@@ -156,15 +157,20 @@ impl<'a> SnapshotFile<'a> {
         }
         // A key whose lease is missing from the file would stay for ever. So create that lease, with the least TTL
         // (M4).
-        leases.into_iter().try_for_each(|id| self.add_lease(SavedLease { id, ttl: MIN_TTL_S }))
+        leases.into_iter().try_for_each(|id| self.add_lease(SavedLease { id, ttl: MIN_TTL_S, ..Default::default() }))
     }
 
-    fn add_lease(&mut self, SavedLease { id, ttl }: SavedLease) -> Result<(), FileError> {
+    fn add_lease(&mut self, SavedLease { id, ttl, remaining_ttl, checkpoint }: SavedLease) -> Result<(), FileError> {
         let ttl = Duration::from_secs(ttl.max(MIN_TTL_S) as u64);
         if id == 0 || ttl > MAX_LEASE_TTL {
             return Err(damaged(format!("the lease {id:x} makes no sense")));
         }
-        self.leases.insert(LeaseId(id as u64), ttl);
+        // A file has at most one of the two fields. Without a checkpoint, the whole TTL remains.
+        let left = match remaining_ttl.max(checkpoint) {
+            ..=0 => ttl,
+            seconds => Duration::from_secs(seconds.max(MIN_TTL_S) as u64).min(ttl),
+        };
+        self.leases.insert(LeaseId(id as u64), (ttl, left));
         if self.leases.len() > MAX_LEASES {
             return Err(FileError::Limit(format!("it has more than {MAX_LEASES} leases: revoke some in etcd")));
         }

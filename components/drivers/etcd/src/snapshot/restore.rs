@@ -230,8 +230,8 @@ impl<'a> Restore<'a> {
     /// Returns the file's leases and keys in their stored form, in batches of one transaction each (M3, M4).
     fn batches(&self) -> impl Iterator<Item = Result<Batch, FileError>> + Send {
         let [of_leases, of_keys] = [LEASES; 2].map(LeaseRecords::new);
-        let grant = move |(id, ttl): (&LeaseId, &Duration)| {
-            Ok(Batch { pairs: of_leases.of_grant(*id, *ttl, self.began).into(), bytes: 0 })
+        let grant = move |(id, (ttl, left)): (&LeaseId, &(Duration, Duration))| {
+            Ok(Batch { pairs: of_leases.of_grant(*id, *ttl, *left, self.began).into(), bytes: 0 })
         };
         let put = move |pair: KeyValue| {
             let (key, value) = (records::stored_key(&pair.key), Bytes::from(records::encode_with_revision(&pair)));

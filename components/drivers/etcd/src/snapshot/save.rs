@@ -120,9 +120,8 @@ impl Saving<'_> {
         let mut rest = Some(self.context.leases.records().all_countdowns());
         while let Some(range) = rest {
             let (page, beyond) = self.data.scan_page(range).await?;
-            for (id, ttl) in page.iter().filter_map(|(key, record)| LeaseRecords::granted(key, record)) {
-                let lease = SavedLease { id: id.0 as i64, ttl: (ttl.as_secs() as i64).max(MIN_TTL_S) };
-                writer.put(id.0.to_be_bytes().to_vec(), lease.encode_to_vec());
+            for lease in page.iter().filter_map(|(key, record)| saved_lease(key, record)) {
+                writer.put(lease.id.to_be_bytes().to_vec(), lease.encode_to_vec());
             }
             self.pass_on(&mut writer.out).await?;
             rest = beyond;
@@ -154,6 +153,19 @@ impl Saving<'_> {
         let sent = self.out.feed(SnapshotResponse { header, remaining_bytes, blob });
         host.before(host.now() + TIMEOUT, sent).await.and_then(Result::ok).ok_or_else(unread)
     }
+}
+
+/// Converts the TTL record of a lease into its form in the file.
+pub(super) fn saved_lease(key: &[u8], record: &[u8]) -> Option<SavedLease> {
+    let (id, ttl, left) = LeaseRecords::granted(key, record)?;
+    Some(SavedLease {
+        id: id.0 as i64,
+        ttl: (ttl.as_secs() as i64).max(MIN_TTL_S),
+        // An etcd that makes no checkpoints, as by default, never clears this field. Each keep-alive would then give
+        // only this time, although its answer promises the whole TTL (M4).
+        remaining_ttl: 0,
+        checkpoint: if left < ttl { left.as_millis().div_ceil(1000) as i64 } else { 0 },
+    })
 }
 
 fn unread() -> Error {

@@ -3,17 +3,19 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
 use proto::etcdserverpb::{KeyValue, SavedLease, SavedRole, SavedUser};
 use rights::{Grant, Key, Password, Policy, Right, Scope, User};
 use ring::digest::{SHA256, digest};
-use txn::LeaseId;
+use txn::{LeaseId, LeaseRecords};
+use types::Timestamp;
 use types::seed::Rng;
 
 use super::layout::{self, revision_key};
-use super::save::write_rest;
+use super::save::{saved_lease, write_rest};
 use super::writer::{PAGE_BYTES, Writer};
 use super::{SnapshotFile, Source};
 use crate::permission_of;
@@ -64,13 +66,17 @@ fn policy() -> Policy {
 
 /// Builds a file with one change in each revision, and with the lease 1. A pair with the version 0 is a delete.
 fn pages_with(changes: &[KeyValue]) -> Vec<u8> {
+    pages_with_lease(changes, SavedLease { id: 1, ttl: 600, ..Default::default() })
+}
+
+fn pages_with_lease(changes: &[KeyValue], lease: SavedLease) -> Vec<u8> {
     let mut writer = Writer::default();
     for (revision, pair) in (2..).zip(changes) {
         let mark = if pair.version == 0 { &b"t"[..] } else { &[] };
         writer.put([&revision_key(revision, 0), mark].concat(), pair.encode_to_vec());
     }
     writer.end_bucket(layout::KEYS);
-    writer.put(1_u64.to_be_bytes().to_vec(), SavedLease { id: 1, ttl: 600 }.encode_to_vec());
+    writer.put(lease.id.to_be_bytes().to_vec(), lease.encode_to_vec());
     writer.end_bucket(layout::LEASES);
     write_rest(&mut writer, 0, &policy());
     pages_of(writer)
@@ -103,8 +109,32 @@ fn a_file_gives_the_last_version_of_each_key_its_leases_and_its_users() {
         assert!(file.pairs().map(Result::unwrap).eq(present.values().cloned()), "seed {seed}");
         assert_eq!((file.revision, &file.policy), (changes.len() as i64 + 1, &policy()), "seed {seed}");
         let missing = present.values().any(|pair| pair.lease == 2).then_some((LeaseId(2), 2));
-        let leases = file.leases.iter().map(|(id, ttl)| (*id, ttl.as_secs()));
+        let leases = file.leases.iter().map(|(id, (ttl, _))| (*id, ttl.as_secs()));
         assert!(leases.eq([(LeaseId(1), 600)].into_iter().chain(missing)), "seed {seed}");
+    }
+}
+
+/// Returns the seconds that remain of a lease after its restore.
+fn seconds_left(lease: SavedLease) -> u64 {
+    let source = InMemory::hashed(pages_with_lease(&[], lease));
+    let (_, left) = source.open().unwrap().leases[&LeaseId(1)];
+    left.as_secs()
+}
+
+#[test]
+fn a_lease_keeps_the_checkpoint_of_etcd_within_its_ttl() {
+    let left = |remaining_ttl| seconds_left(SavedLease { id: 1, ttl: 600, remaining_ttl, checkpoint: 0 });
+    assert_eq!([i64::MIN, 0, 1, 300, 601, i64::MAX].map(left), [600, 600, 2, 300, 600, 600]);
+}
+
+#[test]
+fn a_saved_lease_keeps_its_checkpoint_in_a_field_that_etcd_ignores() {
+    let records = LeaseRecords::new("leases/".into());
+    for (left_ms, restored) in [(300_001, 301), (600_000, 600), (660_000, 600)] {
+        let (ttl, left) = (Duration::from_secs(600), Duration::from_millis(left_ms));
+        let [_, (key, record)] = records.of_grant(LeaseId(1), ttl, left, Timestamp(1));
+        let saved = saved_lease(&key, &record).unwrap();
+        assert_eq!((saved.ttl, saved.remaining_ttl, seconds_left(saved)), (600, 0, restored));
     }
 }
 
