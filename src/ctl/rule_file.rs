@@ -12,6 +12,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
+use embed::parts::placement::MAX_RULES;
 use overview::answers::HexBytes;
 use overview::balance::{Constraint, Rule};
 use serde::{Deserialize, Serialize};
@@ -38,6 +39,8 @@ enum Fault {
     Io(#[from] io::Error),
     #[error("the file has more than {} MiB: is it a file of rules?", MAX_BYTES >> 20)]
     TooLarge,
+    #[error("{0} rules are more than {MAX_RULES}: join the rules of neighbouring ranges")]
+    TooMany(usize),
     #[error("the file is in UTF-16 or UTF-32: save it as UTF-8")]
     Wide,
     #[error("line {line} is not UTF-8: save the file as UTF-8")]
@@ -154,6 +157,9 @@ fn read(source: impl Read, keys: Notation) -> Result<Vec<Rule>, Fault> {
         Some('[') => serde_json::from_str(text)?,
         Some(_) => vec![serde_json::from_str(text)?],
     };
+    if written.len() > MAX_RULES {
+        return Err(Fault::TooMany(written.len()));
+    }
     let mut ids = BTreeSet::new();
     let rule = |(number, written): (usize, Written)| {
         let id = written.id.clone();

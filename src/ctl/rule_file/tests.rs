@@ -22,6 +22,14 @@ fn refusal(file: impl AsRef<[u8]>) -> String {
 }
 
 #[test]
+fn more_rules_than_a_cluster_takes_are_refused_with_their_file() {
+    let rule = |id: usize| format!(r#"{{"id": "{id}", "replicas": 1}}"#);
+    let file = |count: usize| format!("[{}]", Vec::from_iter((0..count).map(rule)).join(","));
+    assert_eq!(rules(file(256)).len(), 256);
+    assert!(refusal(file(257)).starts_with("257 rules are more than 256"));
+}
+
+#[test]
 fn a_rule_is_read_as_people_save_it() {
     let logs = Rule {
         id: "logs".to_owned(),

@@ -1,12 +1,14 @@
 //! What certificate files mean to TLS, and whether other processes would take them.
 
+use std::fs::File;
+use std::io::{self, Read};
 use std::path::Path;
 use std::sync::Arc;
 
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
@@ -18,6 +20,9 @@ use rustls::{
 use crate::explain;
 use crate::security::{CertificateFiles, SecurityError};
 use crate::x509::Fields;
+
+/// The largest file of certificates or of a key. The bundle of all public authorities has a quarter of a MiB.
+const MAX_FILE_BYTES: u64 = 16 << 20;
 
 /// The server's side of [`Configs`].
 #[derive(Clone)]
@@ -52,7 +57,7 @@ pub(crate) fn load(files: &CertificateFiles, readers: &[String], host: Option<&s
     let roots = Arc::new(roots);
     let provider = Arc::new(provider());
     let chain = read_certificates(&files.cert)?;
-    let key = PrivateKeyDer::from_pem_file(&files.key);
+    let key = read_file(&files.key).and_then(|bytes| PrivateKeyDer::from_pem_slice(&bytes));
     let key = key.map_err(|error| wrong(&files.key, explain::pem(&error, "a private key")))?;
 
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
@@ -165,9 +170,19 @@ fn provider() -> CryptoProvider {
     ring::default_provider()
 }
 
+fn read_file(path: &Path) -> Result<Vec<u8>, pem::Error> {
+    let mut bytes = Vec::new();
+    File::open(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)).map_err(pem::Error::Io)?;
+    if bytes.len() as u64 > MAX_FILE_BYTES {
+        let problem = format!("it is larger than {} MiB: name a PEM file", MAX_FILE_BYTES >> 20);
+        return Err(pem::Error::Io(io::Error::new(io::ErrorKind::FileTooLarge, problem)));
+    }
+    Ok(bytes)
+}
+
 /// The certificates of a file; one at least.
 fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, SecurityError> {
-    let read = CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+    let read = read_file(path).and_then(|bytes| CertificateDer::pem_slice_iter(&bytes).collect::<Result<Vec<_>, _>>());
     let problem = match read {
         Ok(certificates) if !certificates.is_empty() => return Ok(certificates),
         Ok(_) => "it holds no certificate".to_owned(),

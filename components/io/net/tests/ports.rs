@@ -136,6 +136,13 @@ async fn files_that_cannot_work_are_refused_at_once() {
     assert!(told.contains("other.key.pem: the key is not that of the certificate in"), "{told}");
     let told = refused(CertificateFiles { ca: dir.path().join("missing"), ..good.clone() });
     assert!(told.contains("missing: it cannot be read"), "{told}");
+    let endless = || "/dev/zero".into();
+    for files in
+        [CertificateFiles { ca: endless(), ..good.clone() }, CertificateFiles { key: endless(), ..good.clone() }]
+    {
+        let told = refused(files);
+        assert!(told.contains("/dev/zero: it cannot be read: it is larger than 16 MiB"), "{told}");
+    }
     let told = refused(CertificateFiles { cert: good.key.clone(), ..good.clone() });
     assert!(told.contains("good.key.pem: it holds no certificate"), "{told}");
     let told = refused(CertificateFiles { key: good.cert.clone(), ..good });

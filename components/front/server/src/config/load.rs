@@ -181,8 +181,12 @@ fn read_file(path: &Path) -> Result<Contents, ConfigError> {
     let origin = |line| Origin::Line { path: path.to_owned(), line };
     let refused = |error: &toml::de::Error, problem: &str| {
         let line = line_of(error.span().map_or(0, |span| span.start));
-        let shown = toml.lines().nth(line).unwrap_or_default().trim().to_owned();
-        let problem = if shown.contains(text::UNREADABLE) { NOT_UTF8.to_owned() } else { problem.to_owned() };
+        let wrong = toml.lines().nth(line).unwrap_or_default().trim();
+        let problem = if wrong.contains(text::UNREADABLE) { NOT_UTF8.to_owned() } else { problem.to_owned() };
+        let shown = match wrong.char_indices().nth(MAX_SHOWN_CHARS) {
+            Some((end, _)) => format!("{}…", &wrong[..end]),
+            None => wrong.to_owned(),
+        };
         let error = Box::new(ConfigError::Syntax { problem, line: shown });
         ConfigError::At { place: origin(line + 1), error }
     };
@@ -195,6 +199,8 @@ fn read_file(path: &Path) -> Result<Contents, ConfigError> {
     Ok(Contents { settings, repaired: repaired.collect() })
 }
 
+/// A syntax error quotes at most so many characters of its line.
+const MAX_SHOWN_CHARS: usize = 200;
 const NOT_UTF8: &str = "has characters that are not UTF-8: save the file as UTF-8";
 
 /// Lists the settings of a table and of those in it. `spans` is the same table, and knows where each key stands.
@@ -316,6 +322,13 @@ mod tests {
         std::fs::write(&path, file).unwrap();
         let environment = environment.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         super::load(Some(&path), environment).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn a_syntax_error_quotes_only_the_start_of_a_long_line() {
+        let file = format!("[server]\n= {}\n", "ü".repeat(100_000));
+        let refusal = load(file.as_bytes(), &[]).err().unwrap();
+        assert!(refusal.len() < 1000 && refusal.contains("üü…"), "{refusal}");
     }
 
     #[test]
