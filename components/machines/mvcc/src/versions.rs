@@ -146,9 +146,13 @@ impl<'a> Versions<'a> {
     }
 
     /// Reads the long values of many records with one cursor, and puts them into the records. These must be sorted by
-    /// row. A step of a cursor costs much less than a get. If the values lie too far apart, this stops early, and
-    /// leaves the rest to [`value`](Self::value).
-    pub(crate) fn load_values(self, records: Vec<(&Bytes, &mut Record)>) -> Result<(), ReadError> {
+    /// row. A step of a cursor costs much less than a get. This stops when it has read values of `wanted_bytes`, or
+    /// if the values lie too far apart. It leaves the rest to [`value`](Self::value).
+    pub(crate) fn load_values(
+        self,
+        records: Vec<(&Bytes, &mut Record)>,
+        mut wanted_bytes: usize,
+    ) -> Result<(), ReadError> {
         let [(first, _), .., (last, _)] = &records[..] else { return Ok(()) };
         if records.len() < CURSOR_VALUES {
             return Ok(());
@@ -162,10 +166,11 @@ impl<'a> Versions<'a> {
             if key::is_value(stored, row, record.start_ts) {
                 record.value = Some(Bytes::copy_from_slice(value));
                 records.next();
+                wanted_bytes = wanted_bytes.saturating_sub(value.len());
                 steps += STEPS_PER_SEEK / 2;
             }
             bytes += value.len();
-            if steps == 0 || value.len() > CURSOR_VALUE_BYTES || bytes > CURSOR_BYTES {
+            if steps == 0 || wanted_bytes == 0 || value.len() > CURSOR_VALUE_BYTES || bytes > CURSOR_BYTES {
                 break;
             }
             steps -= 1;

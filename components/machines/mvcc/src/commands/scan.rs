@@ -121,12 +121,16 @@ pub(super) fn scan(
             return Ok(Step::More);
         }
         let skips = if pairs.is_empty() { skip - progress.done } else { 0 };
-        let values = Some(skips + limit - pairs.len());
+        // Read only about as many rows as fit, judged by the sizes of the pairs so far.
+        let missing_bytes = max_bytes - progress.bytes;
+        let fitting = progress.bytes.checked_div(pairs.len()).map(|mean| missing_bytes.div_ceil(mean.max(1)));
+        let values = Some(skips + (limit - pairs.len()).min(fitting.unwrap_or(usize::MAX)));
         let query = Query { direction, at: reader.horizon(), changed_after: reader.at, values };
         let mut chunk = walk.next(context, rest, query)?;
         if !request.key_only && !request.reverse {
             let records = chunk.rows.iter_mut().filter_map(|row| Some((&row.row, &mut row.version.as_mut()?.record)));
-            context.versions().load_values(records.filter(|(_, record)| record.has_long_value()).collect())?;
+            let long = records.filter(|(_, record)| record.has_long_value());
+            context.versions().load_values(long.collect(), missing_bytes)?;
         }
         pairs.reserve(chunk.rows.len().min(limit - pairs.len()));
         for row in chunk.rows {

@@ -233,3 +233,17 @@ fn a_border_that_is_longer_than_any_key_is_not_kept() {
     tenure.serve(ScanRequest { end_key: vec![b'z'; 100_000].into(), ..scan(version, 9, false) });
     assert_eq!(tenure.memory.gaps.counts(), [0, 0, 0]);
 }
+
+#[test]
+fn a_page_that_ends_at_its_bytes_reads_little_beyond_its_end() {
+    let mut tenure = Tenure::new(GapBounds::default());
+    for first in (0..4000).step_by(100) {
+        let puts = (first..first + 100).map(|number| put(&name(number), &"v".repeat(2000)));
+        let start_ts = tenure.timestamp();
+        tenure.serve(one_phase(prewrite(puts.collect(), start_ts)));
+    }
+    let version = tenure.timestamp();
+    let (found, steps) = numbers(tenure.serve(ScanRequest { max_bytes: 2 << 20, ..scan(version, 4000, false) }));
+    let (counted, least_steps) = numbers(tenure.serve(scan(version, found.len() as u32, false)));
+    assert!(found == counted && found.len() > 1000 && steps <= least_steps + 10, "{steps} and not {least_steps} steps");
+}
