@@ -86,7 +86,8 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            httpGet: {path: /readyz, port: status}
+            # A damaged store must not count for the disruption budget, so the probe asks for a whole one.
+            httpGet: {path: "/readyz?whole", port: status}
             periodSeconds: 5
             timeoutSeconds: 5
           resources:

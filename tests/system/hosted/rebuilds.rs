@@ -108,6 +108,29 @@ fn a_running_server_rebuilds_its_store_and_the_second_time_waits_for_an_order() 
 }
 
 #[test]
+fn a_damaged_store_is_ready_but_not_whole_until_it_is_rebuilt() {
+    run(async {
+        let mut cluster = start().await;
+        let old = cluster.store_id(2).await;
+        let dir = cluster.stores[2].data_dir.clone();
+        await_level(&dir).await;
+        cluster.ctl(&["config", "set", "enable-rebuild", "false"]).unwrap();
+        cluster.stores[2].stop_in_order().await;
+        fs::write(dir.join("DAMAGED"), "unreadable\n12.sst\n").unwrap();
+        fs::write(dir.join("HEALED"), "2\n").unwrap();
+        cluster.stores[2].start();
+        let status_port = cluster.stores[2].status_address.clone();
+        until("the store is ready", async || http::json(&status_port, "/readyz").await).await;
+        let (status, reason) = http::get(&status_port, "/readyz?whole").await.unwrap();
+        assert!(status == 503 && reason.contains("stop no other server") && reason.contains("12.sst"), "{reason}");
+
+        cluster.ctl(&["config", "set", "enable-rebuild", "true"]).unwrap();
+        end_whole(&mut cluster, old).await;
+        until("the new store is whole", async || http::json(&status_port, "/readyz?whole").await).await;
+    });
+}
+
+#[test]
 fn a_store_that_does_not_open_is_rebuilt_by_its_next_starts() {
     run(async {
         let mut cluster = start().await;

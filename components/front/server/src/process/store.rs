@@ -46,7 +46,7 @@ use crate::cluster::join::Joiner;
 use crate::cluster::level::DataLevel;
 use crate::cluster::links::watch_links;
 use crate::cluster::peers::PdResolver;
-use crate::cluster::rebuild::{Rebuilder, Shut};
+use crate::cluster::rebuild::{Rebuilder, Shut, rebuild_requester};
 use crate::cluster::survey::SurveyService;
 use crate::cluster::{census, standing};
 use crate::config::{Config, RaftstoreConfig};
@@ -489,7 +489,17 @@ async fn start(
     });
     let source =
         StoreStatus::new(handle.clone(), registry.clone(), differing, shown, env!("CARGO_PKG_VERSION"), started);
-    let source = source.with(Watchers { readiness: readiness.clone(), succession, collection, hosted: hosted_metrics });
+    let can_rebuild = Box::new({
+        let data_dir = data_dir.clone();
+        move || on_damage != OnDamage::Report && rebuild_requester(&data_dir).is_some()
+    });
+    let source = source.with(Watchers {
+        readiness: readiness.clone(),
+        succession,
+        collection,
+        hosted: hosted_metrics,
+        can_rebuild,
+    });
     let page = page.merge(status::usage::routes(&cluster, Some((handle.clone(), server.data_dir.clone()))));
     let page = status::activity::attach(page, &activity);
     ports.status.show(Arc::new(source), operations.merge(page).merge(targets));

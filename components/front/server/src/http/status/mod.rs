@@ -6,6 +6,7 @@
 //! | `/status` | the identity and the state of the process, as JSON; with `?vitals` also a store's evidence for the cluster's health |
 //! | `/livez` | 200 for as long as the process answers at all |
 //! | `/readyz`, `/health` | 200 while it serves, has caught up since its start and has replaced its predecessor, 503 with the `reason` otherwise; says so when its disk is full or `regions_without_leader` are there: neither keeps it from serving, unless no region has a leader |
+//! | `/readyz?whole` | the same, and 503 while a damaged store waits for its replacement |
 //! | `/config` | its configuration, as JSON |
 //! | `/log-level` | the level of its log; a POST with `?level=` changes it |
 //! | `/targets` | the status addresses of all stores, for Prometheus |
@@ -291,8 +292,12 @@ pub(crate) async fn metrics(State(source): Source, headers: HeaderMap) -> Respon
     (content_type, source.metrics()).into_response()
 }
 
-async fn ready(State(source): Source) -> Response {
-    let obstacle = source.obstacle();
+async fn ready(State(source): Source, uri: Uri) -> Response {
+    let damage = || {
+        let cause = (uri.query() == Some("whole")).then(|| source.replaceable_damage())??;
+        Some(format!("the store is damaged, so stop no other server until it is replaced: {cause}"))
+    };
+    let obstacle = source.obstacle().or_else(damage);
     let ready = obstacle.is_none();
     let status = if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let mut answer = json!({ "ready": ready });

@@ -29,6 +29,11 @@ pub trait StatusSource: Send + Sync + 'static {
     /// Why it is not ready, in words; `None` while it serves.
     fn obstacle(&self) -> Option<String>;
 
+    /// The cause of its damage, if a whole store can replace it. It serves all the same.
+    fn replaceable_damage(&self) -> Option<String> {
+        None
+    }
+
     /// Whether its disk is full. It serves all the same.
     fn is_disk_full(&self) -> bool {
         false

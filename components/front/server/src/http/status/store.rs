@@ -44,6 +44,8 @@ pub(crate) struct Watchers {
     pub(crate) collection: Option<CollectionStatus>,
     /// The metrics of the hosted coordinator.
     pub(crate) hosted: HostedMetrics,
+    /// Tells whether the server could rebuild its store. A single server cannot, nor can one in an old cluster.
+    pub(crate) can_rebuild: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
 impl StoreStatus {
@@ -175,6 +177,11 @@ impl StatusSource for StoreStatus {
             }
             other => format!("the store is {}", state_name(other)),
         })
+    }
+
+    fn replaceable_damage(&self) -> Option<String> {
+        let damage = self.store.soundness().damage?;
+        (self.watchers.as_ref()?.can_rebuild)().then_some(damage.cause)
     }
 
     fn is_disk_full(&self) -> bool {
