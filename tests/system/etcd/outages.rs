@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use client::http::Method;
 use futures::StreamExt;
 use futures::future::{join, join_all};
+use net::Security;
 use proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use serde_json::json;
 use tonic_prost::ProstCodec;
@@ -40,7 +42,12 @@ fn a_server_without_a_quorum_sends_renewals_away_and_tells_what_it_knows() {
         let members = served(&port, "cluster/member/list", json!({ "linearizable": true })).await;
         let mut renewals = idle_renewals(address).await;
         let checks = ["/readyz/linearizable_read", "/readyz/serializable_read", "/livez/serializable_read"];
-        let statuses = || join_all(checks.map(|path| async move { http::get(address, path).await.unwrap().0 }));
+        // A check waits for its read for longer than `http::get` waits for an answer.
+        let status = async |path| {
+            let answer = client::http::request(address, Method::Get, path, None, TIMEOUT, &Security::plain()).await;
+            answer.unwrap().status
+        };
+        let statuses = || join_all(checks.map(&status));
         assert_eq!(statuses().await, [200, 200, 200]);
 
         fronts.cluster.stores[1..].iter_mut().for_each(|store| store.kill());
