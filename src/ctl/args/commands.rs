@@ -262,7 +262,7 @@ pub enum EtcdCommand {
 /// `raftyard ctl etcd restore`.
 #[derive(Clone, Debug, Args)]
 pub struct EtcdRestoreArgs {
-    /// A snapshot of etcd 3.4 to 3.6, or of an etcd port.
+    /// A snapshot of etcd 3.4 to 3.7, or of an etcd port.
     pub file: std::path::PathBuf,
     /// Delete the present keys and leases of the etcd port. All other keys stay.
     #[arg(long)]

@@ -288,8 +288,24 @@ fn a_copy_has_no_leases_and_no_history() {
 fn the_port_names_its_version_and_what_it_does_not_serve() {
     run(async {
         let fronts = Fronts::single(ClusterShape::default().setting("ETCD__VERSION", "3.6.1")).await;
-        assert_eq!(fronts.at(0).call("maintenance/status", json!({})).await["version"], "3.6.1");
+        let status = fronts.at(0).call("maintenance/status", json!({})).await;
+        assert!(status["version"] == "3.6.1" && status["storageVersion"] == "3.6.0", "{status}");
+        assert!(number(&status["dbSizeQuota"]) > number(&status["dbSize"]), "{status}");
         let refused = Endpoint::new(&fronts.addresses[0], Wire::Grpc).call("maintenance/hash", json!({})).await;
         assert_error(&refused, "does not serve /etcdserverpb.Maintenance/Hash");
+    });
+}
+
+#[test]
+fn the_log_tells_of_the_first_rounded_revision() {
+    run(async {
+        let mut fronts = Fronts::single(ClusterShape::default()).await;
+        let rounded = 9.062052388864e14;
+        let watch = json!({ "create_request": with(everything(), "start_revision", rounded) });
+        for (path, request) in [("watch", watch), ("kv/range", with(everything(), "revision", rounded))] {
+            assert_error(&fronts.at(0).call(path, request).await, "may be rounded");
+        }
+        fronts.cluster.stores[0].stop_in_order().await;
+        assert_eq!(fronts.cluster.stores[0].whole_log().matches("may be rounded").count(), 1);
     });
 }

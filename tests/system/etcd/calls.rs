@@ -48,6 +48,23 @@ pub fn revision(answer: &Value) -> i64 {
 /// The answers of a call. An error is `{"code": …, "error": …}`.
 pub type Answers = BoxStream<'static, Value>;
 
+/// Merges the pieces of a RangeStream. Only the last one may have more than pairs.
+pub fn merge(mut pieces: Vec<Value>) -> Value {
+    let mut last = pieces.pop().unwrap();
+    let Some(mut merged) = last.get_mut("range_response").map(Value::take) else { return last };
+    let mut pairs = Vec::new();
+    for piece in &pieces {
+        let fields = piece["range_response"].as_object().unwrap();
+        assert!(fields.keys().eq(["kvs"]), "an early piece has {:?}", Vec::from_iter(fields.keys()));
+        pairs.extend(fields["kvs"].as_array().unwrap().iter().cloned());
+    }
+    pairs.extend(merged["kvs"].as_array().into_iter().flatten().cloned());
+    if !pairs.is_empty() {
+        merged["kvs"] = pairs.into();
+    }
+    merged
+}
+
 type Header = (&'static str, String);
 
 pub struct Endpoint {
@@ -91,6 +108,11 @@ impl Endpoint {
         self.stream(path, &[request]).await.next().await.unwrap()
     }
 
+    /// The pieces of a RangeStream as one answer of a Range, or the stream's error. Only gRPC has this call.
+    pub async fn range_stream(&self, request: Value) -> Value {
+        merge(self.stream("kv/rangestream", &[request]).await.collect().await)
+    }
+
     /// Puts a key until the port acknowledges it.
     pub async fn insist(&self, key: &str, value: &str) {
         until("the port takes a put", async || {
@@ -130,6 +152,7 @@ impl Endpoint {
         }
         calls! {
             "kv/range" "/etcdserverpb.KV/Range" RangeRequest RangeResponse
+            "kv/rangestream" "/etcdserverpb.KV/RangeStream" RangeRequest RangeStreamResponse
             "kv/put" "/etcdserverpb.KV/Put" PutRequest PutResponse
             "kv/deleterange" "/etcdserverpb.KV/DeleteRange" DeleteRangeRequest DeleteRangeResponse
             "kv/txn" "/etcdserverpb.KV/Txn" TxnRequest TxnResponse

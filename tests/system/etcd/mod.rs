@@ -15,6 +15,7 @@ mod moving;
 mod outages;
 mod patroni;
 mod requests;
+pub mod streams;
 mod tools;
 
 use std::process::Command;

@@ -98,7 +98,7 @@ fn etcdctl_reads_writes_watches_locks_and_elects() {
         }
         assert_eq!(one.says("member list").lines().filter(|line| line.contains("started, store-")).count(), 3);
         assert_eq!(one.says("endpoint health --cluster").matches("is healthy").count(), 3);
-        assert!(one.says("endpoint status").contains("3.5.24"));
+        assert!(one.says("endpoint status").contains("3.7.5"));
         assert!(one.says("defrag").contains("Finished defragmenting"));
         let at_tikvs_port = Etcdctl(&fronts.cluster.stores[0].address);
         assert!(at_tikvs_port.says("endpoint health").contains("is unhealthy"));
@@ -193,7 +193,7 @@ fn curl_reads_and_watches_a_playground() {
             .ends_with(r#""version":"1","value":"YmFy"}],"count":"1"}"#)
     );
     watch.wait_for(r#""value":"YmFy""#);
-    assert_eq!(says("/version", &[]), r#"{"etcdcluster":"3.5.0","etcdserver":"3.5.24"}"#);
+    assert_eq!(says("/version", &[]), r#"{"etcdcluster":"3.7.0","etcdserver":"3.7.5"}"#);
     assert!(says("/v3/kv/put", &["-d", r#"{"key": "foo!"}"#]).contains("key: illegal base64 data"));
     assert!(says("/v3/auth/enable", &["-d", "{}"]).contains("etcdserver: root user does not exist"));
     assert!(says("/v3/maintenance/hash", &["-d", "{}"]).contains("does not serve /v3/maintenance/hash"));

@@ -8,8 +8,8 @@ use rights::Right;
 use serde_json::{Value, json};
 
 use super::{Guarded, STORE, etcd_prefix, hashed, transactional};
-use crate::etcd::calls::{Answers, Endpoint, Wire, base64, with_prefix};
-use crate::etcd::{Fronts, is_missing};
+use crate::etcd::calls::{Answers, Endpoint, Wire, base64, merge, with_prefix};
+use crate::etcd::{Fronts, is_missing, streams};
 use crate::support::process::line_with;
 use crate::support::program::Program;
 use crate::support::wait::{TIMEOUT, until};
@@ -65,6 +65,23 @@ async fn watch(client: &Endpoint, prefixes: &[&str]) -> Answers {
         assert!(answer["created"] == true && answer["canceled"].is_null(), "{answer}");
     }
     answers
+}
+
+#[test]
+fn a_range_stream_ends_when_its_user_loses_the_right() {
+    run(async {
+        let fronts = Fronts::single(ClusterShape::default()).await;
+        let gateway = fronts.at(0);
+        let grpc = Endpoint::new(&fronts.addresses[0], Wire::Grpc);
+        streams::put_large_values(&grpc, "a/").await;
+        set_up(&gateway).await;
+        let root = gateway.showing("authorization", &token(&gateway, "root", PASSWORD).await);
+        let app = grpc.showing("token", &token(&gateway, "app", PASSWORD).await);
+        assert_eq!(app.range_stream(range("a/", "z")).await["error"], DENIED);
+        let stream = streams::begin(&app, with_prefix("a/")).await;
+        passes(&root, "auth/role/revoke", with(with_prefix("a/"), "role", "app")).await;
+        assert_eq!(merge(streams::finish(stream).await)["error"], DENIED);
+    });
 }
 
 #[test]

@@ -33,6 +33,22 @@ pub fn range(request: &RangeRequest) -> Result<(), Error> {
     if is_known { Ok(()) } else { Err(Error::InvalidSort) }
 }
 
+/// Checks a RangeStream. Like etcd, it refuses a sort order other than that of the keys, and filters.
+pub fn range_stream(request: &RangeRequest) -> Result<(), Error> {
+    range(request)?;
+    match (request.sort_order(), request.sort_target()) {
+        (SortOrder::None, _) | (SortOrder::Ascend, SortTarget::Key) if is_filtered(request) => Err(Error::StreamFilter),
+        (SortOrder::None, _) | (SortOrder::Ascend, SortTarget::Key) => Ok(()),
+        _ => Err(Error::StreamSort),
+    }
+}
+
+/// Returns whether a Range has a filter of revisions.
+pub fn is_filtered(request: &RangeRequest) -> bool {
+    let RangeRequest { min_mod_revision, max_mod_revision, min_create_revision, max_create_revision, .. } = *request;
+    [min_mod_revision, max_mod_revision, min_create_revision, max_create_revision] != [0; 4]
+}
+
 fn put(request: &PutRequest) -> Result<(), Error> {
     match request {
         _ if request.key.is_empty() => Err(Error::EmptyKey),

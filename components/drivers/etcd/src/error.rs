@@ -54,6 +54,10 @@ pub enum Error {
     NoneElected,
     #[error("\"leader\" field must be provided")]
     LeaderMissing,
+    #[error("RangeStream does not support custom sort orders")]
+    StreamSort,
+    #[error("RangeStream does not support revision filters")]
+    StreamFilter,
     /// The cluster is a standby: a read-only copy of another one. The gRPC code `UNAVAILABLE` makes clients try their
     /// other endpoints.
     #[error("raftyard: this cluster is a standby, and its etcd port serves no keys: use the primary cluster")]
@@ -92,7 +96,7 @@ impl Error {
             Self::NoSpace | Self::TooManyRequests | Self::Exhausted(_) => 8,
             Self::LeaseExists => 9,
             Self::Compacted | Self::FutureRevision | Self::LeaseTooLong => 11,
-            Self::Unserved(_) => 12,
+            Self::StreamSort | Self::StreamFilter | Self::Unserved(_) => 12,
             Self::NoLeader | Self::Timeout | Self::SlowDelete | Self::Stopped | Self::Standby => 14,
             Self::Auth { grpc_code, .. } => *grpc_code,
         }

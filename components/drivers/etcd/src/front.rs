@@ -187,17 +187,14 @@ impl Front {
     /// `KV.Range`.
     pub async fn range(&self, request: RangeRequest, budget: Budget<'_>) -> Result<RangeResponse, Error> {
         check::range(&request)?;
-        // A local read takes a slightly stale snapshot. A request that names a revision needs a new timestamp instead,
-        // because only that can tell whether the revision lies in the future.
-        let is_local = self.config().has_local_reads && request.serializable && request.revision <= 0;
         let mut current = pin!(async {
-            let present = if is_local { self.context.recent().await? } else { self.context.present().await? };
+            let present = range::present(&self.context, &request).await?;
             let header = self.context.header(revision::of(present.timestamp()));
             let mut view = View::new(present, None);
             let response = range::range(Some(&self.context), &mut view, &request, &mut Room::new(budget)).await?;
             Ok(RangeResponse { header, ..response })
         });
-        if is_local && request.range_end.is_empty() && self.context.is_ready() {
+        if range::is_local(&self.context, &request) && request.range_end.is_empty() && self.context.is_ready() {
             let host = self.context.host();
             if let Some(result) = host.before(host.now() + QUORUM_TIMEOUT, &mut current).await {
                 return result;

@@ -8,7 +8,7 @@
 //!
 //! The code calls a gateway a *front*. A [`Front`] answers etcd's requests from the keys below [`PREFIX`]. Each server
 //! with an etcd port has one, and the gateways of a cluster share nothing but those keys.
-//! `docs/internals/design/etcd.md` and `docs/internals/design/etcd-watches.md` have the rules E1 to E20.
+//! `docs/internals/design/etcd.md` and `docs/internals/design/etcd-watches.md` have the rules E1 to E22.
 //!
 //! Invariants:
 //! - A revision is a timestamp of the TSO in another form, and no two writes share one (E1, E2).
@@ -19,7 +19,7 @@
 //! This crate must never know a socket, read a clock or start a thread, so the simulator runs it as it is.
 //!
 //! Reading order: `error`, `revision`, `records`, `turns`, `check`, `context`; `view`, `range`, `evaluate`, `write`;
-//! `compact`, `leases`, `adoption`, `watch`, `front`, `election`, `keys`, `grants`, `snapshot`.
+//! `compact`, `leases`, `adoption`, `watch`, `front`, `range_stream`, `election`, `keys`, `grants`, `snapshot`.
 
 mod adoption;
 mod check;
@@ -36,6 +36,7 @@ mod grants;
 mod keys;
 mod leases;
 mod range;
+mod range_stream;
 mod records;
 mod revision;
 pub mod snapshot;
@@ -54,6 +55,7 @@ pub use front::Front;
 pub use grants::{grant_of, permission_of};
 pub use keys::{MAX_REQUEST_BYTES, Writer, client_pair, stored_pair};
 pub use leases::{MIN_TTL_S, revoke_all};
+pub use range_stream::{Cursor, Step};
 pub use records::{
     LEASES, MAX_KEY_BYTES, OWNER, PREFIX, copied_value, is_leased, is_of_cluster, stored_key, stored_range,
 };

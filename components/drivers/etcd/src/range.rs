@@ -8,12 +8,13 @@ use std::cmp::Ordering;
 use bytes::Bytes;
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use proto::etcdserverpb::{KeyValue, RangeRequest, RangeResponse};
+use txn::Snapshot;
 use types::{KeyRange, Timestamp, successor};
 
 use crate::context::Context;
 use crate::error::{Error, Stop};
 use crate::view::{Room, View};
-use crate::{records, revision};
+use crate::{check, records, revision};
 
 /// The most cached key counts of a gateway. Each page of a paginated list must report the number of keys in the rest of
 /// the range. So the gateway caches that number, and need not count the keys again for the next page.
@@ -31,23 +32,40 @@ pub async fn range(
         return read(front, present, request, room).await;
     }
     let context = front.ok_or_else(|| Error::Unserved("only a front reads old revisions".to_owned()))?;
-    if context.is_foreign(request.revision) {
+    let snapshot = past(context, present.snapshot(), request.revision).await?;
+    let at = snapshot.timestamp();
+    let result = read(front, &mut View::new(snapshot, None), request, room).await;
+    unless_collected(context, at, result).await
+}
+
+/// Returns whether a Range may read a slightly stale snapshot at the nearest replica. A request that names a revision
+/// needs a new timestamp instead, because only that can tell whether the revision lies in the future.
+pub fn is_local(context: &Context, request: &RangeRequest) -> bool {
+    context.config.has_local_reads && request.serializable && request.revision <= 0
+}
+
+/// Returns the snapshot whose revision stands in the header of a Range.
+pub async fn present(context: &Context, request: &RangeRequest) -> Result<Snapshot, Error> {
+    if is_local(context, request) { context.recent().await } else { context.present().await }
+}
+
+/// Returns the snapshot of an old revision, unless that is compacted or lies in the future.
+pub async fn past(context: &Context, present: &Snapshot, revision: i64) -> Result<Snapshot, Stop> {
+    if context.is_foreign(revision) {
         return Err(Error::Compacted.into());
     }
-    if request.revision > revision::of(present.snapshot().timestamp()) {
+    if revision > revision::of(present.timestamp()) {
         return Err(Error::FutureRevision.into());
     }
-    if request.revision < context.compacted(present.snapshot(), request.revision).await? {
+    if revision < context.compacted(present, revision).await? {
         return Err(Error::Compacted.into());
     }
-    let at = context.timestamp_of(request.revision).await?;
-    let result = read(
-        front,
-        &mut View::new(context.client().snapshot(at).at_replica(context.config.has_local_reads), None),
-        request,
-        room,
-    )
-    .await;
+    let at = context.timestamp_of(revision).await?;
+    Ok(context.client().snapshot(at).at_replica(context.config.has_local_reads))
+}
+
+/// Returns the result of a read at the timestamp `at`, or "compacted" if it has failed because GC has passed `at`.
+pub async fn unless_collected<T>(context: &Context, at: Timestamp, result: Result<T, Stop>) -> Result<T, Stop> {
     if matches!(result, Err(Stop::Failed(txn::Error::Aborted { .. })))
         && at < context.client().safe_points().await?.oldest_kept()
     {
@@ -76,23 +94,18 @@ async fn read(
     }
     let plain = front.zip(view.plain_timestamp());
     let remembered = match plain {
-        Some((context, at)) if !pages.has_ended() => nearest_count(context, at, &keys),
+        Some((context, _)) if !pages.has_ended() => cached_count(context, view, &keys).await?,
         _ => None,
     };
     answer.count = match remembered {
-        // Subtract the keys between the cached range's start and ours. The previous page may have come from another
-        // gateway, because etcd's Go client sends each request to the next endpoint.
-        Some((from, count)) => count - view.count(view.pages(&KeyRange::new(from, keys.start.clone()), false)).await?,
+        Some(count) => count,
         None => answer.count + view.count(pages).await?,
     };
     let is_prefix = !is_backward && !answer.is_filtered && request.sort_target() == SortTarget::Key;
     let response = answer.finish();
     if let (Some((context, at)), Some(last), true) = (plain, response.kvs.last(), is_prefix && response.more) {
-        let mut counts = context.counts.lock();
-        // Copy the end: the request's bytes may be a slice that keeps a large buffer in memory.
-        let rest = KeyRange::new(successor(&last.key), Bytes::copy_from_slice(&keys.end));
-        counts.push_front((at, rest, response.count - response.kvs.len() as i64));
-        counts.truncate(MAX_COUNTS);
+        let rest = KeyRange::new(successor(&last.key), keys.end);
+        cache_count(context, at, &rest, response.count - response.kvs.len() as i64);
     }
     Ok(response)
 }
@@ -104,13 +117,37 @@ pub fn of_key(request: &RangeRequest, pair: Option<KeyValue>, room: &mut Room<'_
     Ok(answer.finish())
 }
 
-/// Finds the smallest range with a cached count that encloses `keys`, and has the same end. Returns its start and its
-/// count.
-fn nearest_count(context: &Context, at: Timestamp, keys: &KeyRange) -> Option<(Bytes, i64)> {
-    let counts = context.counts.lock();
-    let fitting =
-        counts.iter().filter(|(when, rest, _)| *when == at && rest.end == keys.end && rest.start <= keys.start);
-    fitting.map(|(_, rest, count)| (rest.start.clone(), *count)).max()
+/// Returns the number of keys that follow a page of a list, and caches it for the next page.
+pub async fn count_rest(context: &Context, view: &View, rest: KeyRange) -> Result<i64, txn::Error> {
+    let count = match cached_count(context, view, &rest).await? {
+        Some(count) => count,
+        None => view.count(view.pages(&rest, false)).await?,
+    };
+    cache_count(context, view.snapshot().timestamp(), &rest, count);
+    Ok(count)
+}
+
+fn cache_count(context: &Context, at: Timestamp, keys: &KeyRange, count: i64) {
+    // Copy the bounds: the request's bytes may be a slice that keeps a large buffer in memory.
+    let keys = KeyRange::new(Bytes::copy_from_slice(&keys.start), Bytes::copy_from_slice(&keys.end));
+    let mut counts = context.counts.lock();
+    counts.push_front((at, keys, count));
+    counts.truncate(MAX_COUNTS);
+}
+
+/// Returns the number of `keys`, if a range with a cached count encloses them, and has the same end.
+async fn cached_count(context: &Context, view: &View, keys: &KeyRange) -> Result<Option<i64>, txn::Error> {
+    let at = view.snapshot().timestamp();
+    let nearest = {
+        let counts = context.counts.lock();
+        let fitting =
+            counts.iter().filter(|(when, rest, _)| *when == at && rest.end == keys.end && rest.start <= keys.start);
+        fitting.map(|(_, rest, count)| (rest.start.clone(), *count)).max()
+    };
+    let Some((from, count)) = nearest else { return Ok(None) };
+    // Subtract the keys between the cached range's start and ours. The previous page may have come from another
+    // gateway, because etcd's Go client sends each request to the next endpoint.
+    Ok(Some(count - view.count(view.pages(&KeyRange::new(from, keys.start.clone()), false)).await?))
 }
 
 /// A response that is being built, page by page.
@@ -128,12 +165,6 @@ struct Answer<'a, 'b> {
 
 impl<'a, 'b> Answer<'a, 'b> {
     fn new(request: &'a RangeRequest, room: &'a mut Room<'b>) -> Self {
-        let filters = [
-            request.min_mod_revision,
-            request.max_mod_revision,
-            request.min_create_revision,
-            request.max_create_revision,
-        ];
         let kept = match request.limit {
             _ if request.count_only => 0,
             ..=0 => usize::MAX,
@@ -143,7 +174,7 @@ impl<'a, 'b> Answer<'a, 'b> {
             request,
             used_before: room.used,
             room,
-            is_filtered: filters != [0; 4],
+            is_filtered: check::is_filtered(request),
             kept,
             pairs: Vec::new(),
             count: 0,

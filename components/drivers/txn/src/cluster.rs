@@ -269,9 +269,14 @@ impl ClusterSession {
     }
 
     /// Splits a plain range at the borders of regions, according to the region cache. No part is empty.
-    pub async fn parts(&self, mut rest: KeyRange) -> Result<Vec<KeyRange>, Error> {
+    pub async fn parts(&self, range: KeyRange) -> Result<Vec<KeyRange>, Error> {
+        self.first_parts(range, usize::MAX).await
+    }
+
+    /// Returns at most the first `most` of these [`parts`](Self::parts).
+    pub async fn first_parts(&self, mut rest: KeyRange, most: usize) -> Result<Vec<KeyRange>, Error> {
         let mut parts = Vec::new();
-        while !rest.is_empty() {
+        while !rest.is_empty() && parts.len() < most {
             let region = self.host.locate(&Target::at(key::encode(&rest.start), self.deadline())).await?;
             // A border that does not decode means a RawKV cluster. Leave the rest undivided, so that a store refuses
             // the request with an error that explains this.

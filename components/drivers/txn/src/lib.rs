@@ -81,7 +81,7 @@ pub use readable::TableKey;
 pub use resolver::LockResolver;
 pub use scan::{Readable, Scan, ScanStream};
 pub use slow_lines::slow_lines;
-pub use snapshot::{Snapshot, VersionScan, Versioned};
+pub use snapshot::{RegionsPage, Snapshot, VersionScan, Versioned};
 pub use tasks::{GcConfig, GcStatus, SafePoints, Tasks, start};
 pub use transaction::{Isolation, MAX_TRANSACTION_BYTES, Protocol, Runs, Transaction, TxnOptions};
 pub use typed::{IntoRange, TypedRange};

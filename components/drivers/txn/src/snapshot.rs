@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use futures::TryStreamExt;
+use futures::stream::FuturesOrdered;
 use layer::{BoxFuture, in_parallel};
 use proto::kvrpcpb::{BatchGetRequest, Context, GetRequest, KvPair, LockInfo, ScanRequest};
 use types::{KeyRange, Timestamp, successor};
@@ -26,6 +27,8 @@ const UNBOUNDED_PAGE_PAIRS: usize = 16;
 /// The most keys that one request of a count reads. With this bound a request ends within its timeout, even if
 /// [`MAX_PARALLEL`] such requests share one worker of a store.
 const MAX_COUNTED: u32 = if cfg!(test) { 512 } else { 32 << 10 };
+/// The bytes that [`Snapshot::scan_regions`] asks of each region.
+const REGION_PAGE_BYTES: usize = 2 << 20;
 
 pub(crate) type Pairs = Vec<(Bytes, Bytes)>;
 /// The pairs that a scan has read, and the part of its range that it has not read yet.
@@ -65,11 +68,23 @@ pub struct VersionScan {
     pub keys_only: bool,
 }
 
+/// The result of [`Snapshot::scan_regions`].
+pub struct RegionsPage {
+    /// The first pairs of the range, in the order of their keys.
+    pub pairs: Vec<Versioned>,
+    /// The part of the range that is not read yet.
+    pub rest: Option<KeyRange>,
+    /// Whether each region that was asked is read to its end.
+    pub is_at_border: bool,
+}
+
 /// A scan ends with the page that reaches `pairs` or `bytes`.
 struct Limits {
     first_page: usize,
     pairs: usize,
     bytes: usize,
+    /// A store ends a page with the pair that reaches this size.
+    page_bytes: usize,
     keys_only: bool,
 }
 
@@ -164,13 +179,20 @@ impl Snapshot {
     /// Returns the first pairs of a range, normally a few megabytes of them, and the rest of the range.
     pub async fn scan_page(&self, range: KeyRange) -> Result<(Vec<(Bytes, Bytes)>, Option<KeyRange>), Error> {
         // The values may be large, so the first request asks for only two pairs, to learn their size.
-        let limits = Limits { first_page: 2, pairs: 4 * MAX_PAGE_LENGTH, bytes: PAGE_BYTES / 4, keys_only: false };
+        let limits = Limits {
+            first_page: 2,
+            pairs: 4 * MAX_PAGE_LENGTH,
+            bytes: PAGE_BYTES / 4,
+            page_bytes: PAGE_BYTES,
+            keys_only: false,
+        };
         self.read_pages(range, limits, Direction::Forward).await
     }
 
     /// Returns the first `most` keys of a range with empty values, and the rest of the range.
     pub(crate) async fn scan_keys(&self, range: KeyRange, most: usize) -> Result<(Pairs, Option<KeyRange>), Error> {
-        let limits = Limits { first_page: most, pairs: most, bytes: usize::MAX, keys_only: true };
+        let limits =
+            Limits { first_page: most, pairs: most, bytes: usize::MAX, page_bytes: PAGE_BYTES, keys_only: true };
         self.read_pages(range, limits, Direction::Forward).await
     }
 
@@ -182,7 +204,12 @@ impl Snapshot {
         direction: Direction,
         keys_only: bool,
     ) -> Result<(Pairs, Option<KeyRange>), Error> {
-        self.read_pages(range, Limits { first_page: pairs, pairs, bytes: PAGE_BYTES, keys_only }, direction).await
+        self.read_pages(
+            range,
+            Limits { first_page: pairs, pairs, bytes: PAGE_BYTES, page_bytes: PAGE_BYTES, keys_only },
+            direction,
+        )
+        .await
     }
 
     /// Returns one page of the keys that have a value or a lock, with empty values, and the rest of the range. A scan
@@ -235,17 +262,65 @@ impl Snapshot {
         range: KeyRange,
         VersionScan { limit, is_backward, keys_only }: VersionScan,
     ) -> Result<(Vec<Versioned>, Option<KeyRange>), Error> {
-        let is_unbounded = self.cluster.host().now().0 < self.cluster.short_pages_until.load(Ordering::Relaxed);
-        let first_page = if is_unbounded && !keys_only { UNBOUNDED_PAGE_PAIRS } else { MAX_PAGE_LENGTH };
-        let limits = Limits { first_page, pairs: limit, bytes: PAGE_BYTES, keys_only };
+        let first_page = if keys_only { MAX_PAGE_LENGTH } else { self.first_versioned_page() };
+        let limits = Limits { first_page, pairs: limit, bytes: PAGE_BYTES, page_bytes: PAGE_BYTES, keys_only };
         self.read_pages(range, limits, if is_backward { Direction::Backward } else { Direction::Forward }).await
+    }
+
+    /// Returns at most the first `limit` pairs of a range with their commit timestamps. It asks the first `regions`
+    /// regions at the same time, each for a few megabytes. The result ends in the first region that has more.
+    pub async fn scan_regions(&self, range: KeyRange, limit: usize, regions: usize) -> Result<RegionsPage, Error> {
+        let read = |part: KeyRange| async move {
+            let pairs = limit.min(4 * MAX_PAGE_LENGTH);
+            let limits = Limits {
+                first_page: self.first_versioned_page(),
+                pairs,
+                bytes: REGION_PAGE_BYTES,
+                page_bytes: REGION_PAGE_BYTES,
+                keys_only: false,
+            };
+            let end = part.end.clone();
+            Ok::<_, Error>((self.read_pages::<Versioned>(part, limits, Direction::Forward).await?, end))
+        };
+        let parts = self.cluster.first_parts(range.clone(), regions).await?;
+        let mut pages = FuturesOrdered::from_iter(parts.into_iter().map(read));
+        let mut page = RegionsPage { pairs: Vec::new(), rest: None, is_at_border: true };
+        while let Some(((pairs, unread), end)) = pages.try_next().await? {
+            page.pairs.extend(pairs);
+            let start = if page.pairs.len() >= limit {
+                page.pairs.truncate(limit);
+                page.pairs.last().map(|last| successor(&last.key))
+            } else {
+                unread.map(|unread| unread.start)
+            };
+            page.is_at_border = start.is_none();
+            // An empty end means that the range has no end, so nothing follows it.
+            let start = start.or((!end.is_empty()).then_some(end));
+            page.rest = start.map(|start| KeyRange::new(start, range.end.clone())).filter(|rest| !rest.is_empty());
+            if !page.is_at_border {
+                break;
+            }
+        }
+        Ok(page)
+    }
+
+    /// Returns the length of the first page of a scan with values and commit timestamps.
+    fn first_versioned_page(&self) -> usize {
+        let is_unbounded = self.cluster.host().now().0 < self.cluster.short_pages_until.load(Ordering::Relaxed);
+        if is_unbounded { UNBOUNDED_PAGE_PAIRS } else { MAX_PAGE_LENGTH }
     }
 
     /// Returns how many keys of a range have a value. The stores count them, in 16 regions at a time. A leader caches
     /// its counts, so a later count reads little more than the keys that were written since (G5).
     pub async fn count(&self, range: KeyRange) -> Result<u64, Error> {
         let walks = self.cluster.parts(range).await?.into_iter().map(|part| {
-            let limits = Limits { first_page: FIRST_PAGE_PAIRS, pairs: usize::MAX, bytes: usize::MAX, keys_only: true };
+            let limits = Limits {
+                first_page: FIRST_PAGE_PAIRS,
+                pairs: usize::MAX,
+                bytes: usize::MAX,
+                page_bytes: PAGE_BYTES,
+                keys_only: true,
+            };
             self.walk::<(Bytes, Bytes)>(part, limits, Direction::Forward, None)
         });
         let mut counts = in_parallel(MAX_PARALLEL, walks.collect::<Vec<_>>().into_iter());
@@ -340,7 +415,13 @@ impl Snapshot {
         limit: usize,
         direction: Direction,
     ) -> BoxFuture<'_, Result<Pairs, Error>> {
-        let limits = Limits { first_page: FIRST_PAGE_PAIRS, pairs: limit, bytes: usize::MAX, keys_only: false };
+        let limits = Limits {
+            first_page: FIRST_PAGE_PAIRS,
+            pairs: limit,
+            bytes: usize::MAX,
+            page_bytes: PAGE_BYTES,
+            keys_only: false,
+        };
         Box::pin(async move { Ok(self.read_pages(range, limits, direction).await?.0) })
     }
 
@@ -361,7 +442,7 @@ impl Snapshot {
     fn walk<'a, P: Scanned>(
         &'a self,
         range: KeyRange,
-        Limits { first_page, pairs: limit, bytes: max_bytes, keys_only }: Limits,
+        Limits { first_page, pairs: limit, bytes: max_bytes, page_bytes, keys_only }: Limits,
         direction: Direction,
         mut pairs: Option<&'a mut Vec<P>>,
     ) -> BoxFuture<'a, Result<(u64, Option<KeyRange>), Error>> {
@@ -383,7 +464,7 @@ impl Snapshot {
                     key_only: keys_only,
                     need_commit_ts: P::NEEDS_COMMIT,
                     skip,
-                    max_bytes: PAGE_BYTES as u32,
+                    max_bytes: page_bytes as u32,
                     ..self.scan_request(part, asked, direction, self.context(&resolver))
                 };
                 let result = self.cluster.call_range::<ScanRequest>(&range, direction, &request).await;

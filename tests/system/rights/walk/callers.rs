@@ -155,7 +155,9 @@ fn etcd_message(path: &str) -> Option<(Vec<u8>, Value)> {
     }
     let key = json!({ "key": base64("app/key") });
     match path.rsplit('.').next()? {
-        "KV/Range" | "KV/Put" | "KV/DeleteRange" | "Lock/Unlock" => both::<etcdserverpb::RangeRequest>(key),
+        "KV/Range" | "KV/RangeStream" | "KV/Put" | "KV/DeleteRange" | "Lock/Unlock" => {
+            both::<etcdserverpb::RangeRequest>(key)
+        }
         "KV/Txn" => both::<etcdserverpb::TxnRequest>(json!({ "failure": [{ "request_range": key }] })),
         "Watch/Watch" => both::<etcdserverpb::WatchRequest>(json!({ "create_request": key })),
         "Lock/Lock" | "Election/Campaign" => {

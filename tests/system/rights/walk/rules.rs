@@ -107,7 +107,7 @@ const ETCD: Table = &[
     (User, "rpc /etcdserverpb.", "Lease/LeaseTimeToLive Lease/LeaseLeases Maintenance/Status
         Maintenance/Alarm Auth/UserGet Auth/RoleGet"),
     (Unmarked, "rpc /etcdserverpb.Lease/", "LeaseGrant LeaseRevoke LeaseKeepAlive"),
-    (Read, "rpc /etcdserverpb.", "KV/Range KV/Txn Watch/Watch"),
+    (Read, "rpc /etcdserverpb.", "KV/Range KV/RangeStream KV/Txn Watch/Watch"),
     (Write, "rpc /etcdserverpb.KV/", "Put DeleteRange"),
     (Write, "rpc /v3lockpb.Lock/", "Lock Unlock"),
     (Read, "rpc /v3electionpb.Election/", "Leader Observe"),

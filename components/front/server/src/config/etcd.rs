@@ -31,7 +31,7 @@ section! {
         /// Whether `serializable` reads use this server's replica, and may be 100 ms old.
         local_reads: bool = false;
         /// The version of etcd that the port names.
-        version: String = "3.5.24".to_owned();
+        version: String = "3.7.5".to_owned();
     }
 }
 
@@ -61,7 +61,7 @@ impl EtcdConfig {
         if self.version.split('.').map(|part| part.parse::<u16>().is_ok()).eq([true; 3]) {
             return Ok(());
         }
-        Err(ConfigError::value("etcd.version", format!("is {:?}: give three numbers, such as 3.5.24", self.version)))
+        Err(ConfigError::value("etcd.version", format!("is {:?}: give three numbers, such as 3.7.5", self.version)))
     }
 
     fn validate_port(&self, server: &ServerConfig, storage: &StorageConfig) -> Result<(), ConfigError> {

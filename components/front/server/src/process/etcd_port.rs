@@ -131,7 +131,8 @@ impl EtcdPort {
         let front = Front::start(client, settings, metrics, logger.clone());
         let guard = Guard::new([config.etcd.addr.as_str(), &self.address]);
         let version = config.etcd.version.clone();
-        let member = Member::start(front, version, store.clone(), pd.clone(), used_bytes, resident_bytes);
+        let member =
+            Member::start(front, version, store.clone(), pd.clone(), used_bytes, resident_bytes, logger.clone());
         let (routes, shortcut) = routes(
             Arc::clone(&member),
             bounds,

@@ -160,7 +160,7 @@ fn etcd_call(service: &str, call: &str) -> Need<'static> {
 
         ("etcdserverpb.Watch", "Watch") => BY_MESSAGE,
 
-        ("etcdserverpb.KV", "Range" | "Txn")
+        ("etcdserverpb.KV", "Range" | "RangeStream" | "Txn")
         | ("etcdserverpb.Lease", "LeaseTimeToLive" | "LeaseLeases")
         | ("etcdserverpb.Maintenance", "Status" | "Alarm")
         | ("etcdserverpb.Auth", "UserGet" | "RoleGet")

@@ -15,7 +15,7 @@ use futures::future::{BoxFuture, FutureExt, TryFutureExt, ready, select};
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use layer::slow::{Phase, during};
 use observe::Label;
-use observe::metrics::etcd::{EtcdCall, EtcdFailure};
+use observe::metrics::etcd::EtcdCall;
 use parking_lot::Mutex;
 use prost::Message;
 use proto::etcdserverpb::{self as pb};
@@ -25,12 +25,13 @@ use tonic::Status;
 
 use super::auth::Auth;
 use super::backlog::{Answer, Backlog, KeepAlive};
-use super::json::ToJson;
+use super::json::{FromJson, ToJson};
 use super::member::Member;
 use super::memory::Pool;
 use super::needs::{Check, of_refusal, of_stream, revocation};
 use super::outbox::Outbox;
 use super::owners::Owners;
+use super::range_stream;
 use super::renewals::Renewals;
 use super::unary::{Call, authorize};
 use super::wire::{Messages, Wire, status};
@@ -72,6 +73,7 @@ pub(super) type Handler = fn(Arc<Service>, Caller, Request) -> BoxFuture<'static
 #[rustfmt::skip]
 pub(super) const CALLS: &[(&str, &[&str], Handler)] = &[
     ("/etcdserverpb.KV/Range", &["/kv/range"], unary::<pb::RangeRequest>),
+    ("/etcdserverpb.KV/RangeStream", &[], range_stream),
     ("/etcdserverpb.KV/Txn", &["/kv/txn"], unary::<pb::TxnRequest>),
     ("/etcdserverpb.KV/Put", &["/kv/put"], unary::<pb::PutRequest>),
     ("/etcdserverpb.KV/DeleteRange", &["/kv/deleterange"], unary::<pb::DeleteRangeRequest>),
@@ -179,7 +181,7 @@ impl Service {
 
     /// Serves Lock or Campaign: puts the caller's key, and waits until the caller holds the lock or has won the
     /// election. The wait does not count against the server's limit of requests in progress.
-    async fn compete<C: Call<Answer = Candidate>>(
+    async fn compete<C: Call<Answer = Candidate> + Message + Default + FromJson>(
         &self,
         caller: Caller,
         request: Request,
@@ -211,17 +213,34 @@ impl Service {
         Messages::new(wire, body, max_bytes, self.bounds.intake.hold())
     }
 
-    /// Decodes, authorizes and runs one message within the server's limits. Returns the answer, and the reservation of
-    /// its memory. `finish` converts the answer to its final form, and returns its size too.
-    async fn serve<C: Call, T>(
+    /// Decodes a message. A malformed one counts as a failure.
+    fn decode<M: Message + Default + FromJson>(&self, wire: Wire, message: Bytes) -> Result<M, Status> {
+        wire.decode(message).inspect_err(|status| self.member.note_malformed(status))
+    }
+
+    /// Decodes a message, and [runs](Self::run) it.
+    fn serve<C: Call + Message + Default + FromJson, T>(
+        &self,
+        caller: Caller,
+        message: Bytes,
+        finish: fn(Wire, C::Answer) -> (T, usize),
+    ) -> impl Future<Output = Result<(T, Arc<Reservation>), Status>> {
+        let wire = caller.wire;
+        self.run(caller, message.len(), move || self.decode::<C>(wire, message.clone()), finish)
+    }
+
+    /// Authorizes and runs one request of `bytes` within the server's limits. Returns the answer, and the reservation
+    /// of its memory. `make` gives the request, and does so again after each wait for memory. `finish` converts the
+    /// answer to its final form, and returns its size too.
+    pub(super) async fn run<C: Call, T>(
         &self,
         Caller { wire, mut access, requires_leader }: Caller,
-        message: Bytes,
+        bytes: usize,
+        make: impl Fn() -> Result<C, Status>,
         finish: fn(Wire, C::Answer) -> (T, usize),
     ) -> Result<(T, Arc<Reservation>), Status> {
         let metrics = self.member.front.metrics();
-        let decode = || wire.decode::<C>(message.clone()).inspect_err(|_| metrics.failures[EtcdFailure::Refused].inc());
-        let mut request = decode()?;
+        let mut request = make()?;
         let mut permit = if request.is_list() {
             own_task().await;
             self.lists.permit()
@@ -231,7 +250,7 @@ impl Service {
         let verdict = authorize(&mut access, &request);
         let key = request.first_key();
         let compared = request.compared_key();
-        let (kind, bytes) = (C::LABEL.value(), message.len());
+        let kind = C::LABEL.value();
         let report = Report { kind, access: &access, source: Source::Etcd, key: &key, bytes, conflict: None };
         let mut running = self.activity.begin(report);
         // `fairness` limits how many requests of one user run at a time (J20). The request keeps its slot there until
@@ -243,7 +262,7 @@ impl Service {
             }
             Entry::Never(busy) => (verdict.and(Err(Error::of_bound(busy))), None),
         };
-        let answer = match verdict.map(|leases| (leases, self.bounds.admission.admit(message.len()))) {
+        let answer = match verdict.map(|leases| (leases, self.bounds.admission.admit(bytes))) {
             // A standby cluster, which is a read-only copy of another cluster, serves no keys here. It answers
             // "standby" in place of "denied", because `etcdctl` takes a denied read for good health.
             Err(_) if self.member.front.is_standby() && matches!(C::LABEL, EtcdCall::Range) => Err(Error::Standby),
@@ -259,7 +278,7 @@ impl Service {
                 {
                     break answer;
                 }
-                request = decode()?;
+                request = make()?;
             },
             Ok((_, Err(busy))) => Err(Error::of_bound(busy)),
         };
@@ -284,7 +303,7 @@ fn encoded<A: Message + ToJson>(wire: Wire, answer: A) -> (Bytes, usize) {
     (answer, bytes)
 }
 
-fn unary<C: Call<Answer: Message + ToJson>>(
+fn unary<C: Call<Answer: Message + ToJson> + Message + Default + FromJson>(
     service: Arc<Service>,
     caller: Caller,
     request: Request,
@@ -302,6 +321,14 @@ fn unary<C: Call<Answer: Message + ToJson>>(
         reservations.add(Some(reservation));
         response.extensions_mut().insert(reservations);
         Ok(Outgoing::wrap(response.map(tonic::body::Body::new), &answers).map(Body::new))
+    })
+}
+
+fn range_stream(service: Arc<Service>, caller: Caller, request: Request) -> BoxFuture<'static, Response> {
+    let wire = caller.wire;
+    answer(wire, async move {
+        let request = service.decode(wire, service.message(wire, request).await?)?;
+        Ok(wire.stream(range_stream::serve(service, caller, request)))
     })
 }
 
@@ -421,8 +448,9 @@ fn watch(service: Arc<Service>, caller: Caller, request: Request) -> BoxFuture<'
     // A malformed request ends the stream, and the client gets the reason.
     let (failure, failed) = futures::channel::oneshot::channel();
     let failure = Mutex::new(Some(failure));
+    let shared = Arc::clone(&service);
     let decode = move |message: Result<(Bytes, u64), Status>| {
-        let request = message.and_then(|(message, _)| wire.decode::<pb::WatchRequest>(message));
+        let request = message.and_then(|(message, _)| shared.decode::<pb::WatchRequest>(wire, message));
         match request {
             Ok(request) => Some(request),
             Err(status) => {

@@ -48,6 +48,9 @@ impl FromJson for Bytes {
     }
 }
 
+/// The words after a number that is refused because it may have lost digits.
+pub(super) const ROUNDED: &str = "may be rounded: write all its digits, in Lua by cjson's encode_number_precision(16)";
+
 impl FromJson for i64 {
     fn from_json(value: &Value) -> Result<Self, String> {
         // Lua writes numbers as floats with 14 digits. A larger float may be a rounded revision, and is refused.
@@ -55,7 +58,7 @@ impl FromJson for i64 {
         let number = value.as_i64().or_else(|| value.as_str()?.parse().ok()).or_else(|| Some(whole()? as Self));
         number.ok_or_else(|| match value.as_f64() {
             Some(float) if value.is_f64() && float.abs() >= 1e14 => {
-                format!("{float:e} may be rounded: write all its digits, in Lua by cjson's encode_number_precision(16)")
+                format!("{float:e} {ROUNDED}")
             }
             _ => "give a whole number of 64 bits, bare or as a string".to_owned(),
         })
@@ -286,6 +289,7 @@ answers! {
     ResponseHeader { cluster_id, member_id, revision, raft_term }
     KeyValue { key, create_revision, mod_revision, version, value, lease }
     RangeResponse { header, kvs, more, count }
+    RangeStreamResponse { range_response }
     PutResponse { header, prev_kv }
     DeleteRangeResponse { header, deleted, prev_kvs }
     TxnResponse { header, succeeded, responses }
@@ -314,7 +318,8 @@ answers! {
     AuthRoleListResponse { header, roles }
     StatusResponse {
         header, version, db_size = "dbSize", leader, raft_index = "raftIndex", raft_term = "raftTerm",
-        raft_applied_index = "raftAppliedIndex", errors, db_size_in_use = "dbSizeInUse"
+        raft_applied_index = "raftAppliedIndex", errors, db_size_in_use = "dbSizeInUse",
+        storage_version = "storageVersion", db_size_quota = "dbSizeQuota"
     }
 }
 

@@ -5,7 +5,7 @@
 //! end when the server stops, when its cluster is a standby (a read-only copy of another cluster), or when it is cut
 //! off and the client requires a leader. The clients then try another server (E13).
 
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use client::PdClient;
@@ -17,11 +17,13 @@ use parking_lot::Mutex;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::alarm_member::AlarmType;
 use proto::etcdserverpb::alarm_request::AlarmAction;
+use slog::{Logger, warn};
 use store::StoreHandle;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
+use super::json::ROUNDED;
 use super::wire::status;
 
 /// The pause between two probes of the cluster, and the wait after which the server counts as cut off. etcd's Go client
@@ -50,6 +52,9 @@ pub struct Member {
     /// The list of members as it was last read from the cluster.
     members: Mutex<Vec<pb::Member>>,
     refused_at: Mutex<Option<Instant>>,
+    logger: Logger,
+    /// Whether the log has told of a rounded number.
+    has_warned: Once,
 }
 
 #[derive(Clone, Copy, Default, PartialEq)]
@@ -68,11 +73,23 @@ impl Member {
         pd: PdClient,
         used_bytes: IntGauge,
         resident_bytes: fn() -> Option<u64>,
+        logger: Logger,
     ) -> Arc<Self> {
         let members = Mutex::new(vec![front.member()]);
         let (state, refused_at) = Default::default();
-        let member =
-            Arc::new(Self { front, version, store, pd, used_bytes, resident_bytes, state, members, refused_at });
+        let member = Arc::new(Self {
+            front,
+            version,
+            store,
+            pd,
+            used_bytes,
+            resident_bytes,
+            state,
+            members,
+            refused_at,
+            logger,
+            has_warned: Once::new(),
+        });
         let own = Arc::clone(&member);
         tokio::spawn(async move { join(own.probe(), own.follow_members()).await });
         member
@@ -172,6 +189,8 @@ impl Member {
             raft_term: header.raft_term,
             db_size: self.used_bytes.get(),
             db_size_in_use: self.used_bytes.get(),
+            db_size_quota: self.quota_bytes(),
+            storage_version: self.minor_version(),
             errors: (!has_leader).then(|| cause.to_string()).into_iter().chain(alarm).collect(),
         }
     }
@@ -184,6 +203,26 @@ impl Member {
             *self.refused_at.lock() = Some(Instant::now());
         }
         status(error)
+    }
+
+    /// Counts a malformed message in the metrics. The first rounded number also goes to the log, because programs such
+    /// as APISIX show only the HTTP status of the refusal.
+    pub(super) fn note_malformed(&self, refusal: &Status) {
+        self.front.metrics().failures[EtcdFailure::Refused].inc();
+        if refusal.message().ends_with(ROUNDED) {
+            self.has_warned
+                .call_once(|| warn!(self.logger, "a client of the etcd port has sent a number that {ROUNDED}"));
+        }
+    }
+
+    /// Returns the version with a zero as its last number. So etcd names the versions of its cluster and its data.
+    pub(super) fn minor_version(&self) -> String {
+        format!("{}.0", self.version.rsplit_once('.').unwrap_or_default().0)
+    }
+
+    /// Returns the size up to which the store can grow.
+    fn quota_bytes(&self) -> i64 {
+        self.used_bytes.get().saturating_add_unsigned(self.store.disk().available)
     }
 
     pub(super) fn lacks_space(&self) -> bool {
@@ -210,7 +249,7 @@ impl Member {
             ("server_version", "gauge", &version[..], 1),
             ("server_has_leader", "gauge", "", (!self.is_cut_off()).into()),
             ("server_proposals_failed_total", "counter", "", own.failures[EtcdFailure::Unavailable].get() as i64),
-            ("server_quota_backend_bytes", "gauge", "", used.saturating_add_unsigned(self.store.disk().available)),
+            ("server_quota_backend_bytes", "gauge", "", self.quota_bytes()),
             ("mvcc_db_total_size_in_bytes", "gauge", "", used),
             ("mvcc_db_total_size_in_use_in_bytes", "gauge", "", used),
             // These two are gauges. They are declared as untyped, because strict checks refuse a gauge whose name ends

@@ -17,7 +17,7 @@
 //!   of a store (J3).
 //!
 //! Reading order: [`json`], `wire`, `outbox`, `memory`, `member`, `needs`, `owners`, `logins`, `auth`, `unary`,
-//! `calls`, `routes`.
+//! `calls`, `range_stream`, `routes`.
 
 mod auth;
 mod backlog;
@@ -29,6 +29,7 @@ mod memory;
 mod needs;
 mod outbox;
 mod owners;
+mod range_stream;
 mod renewals;
 mod routes;
 mod unary;

@@ -133,9 +133,7 @@ fn wire_of(request: &Request) -> Wire {
 }
 
 async fn version(State(service): State<Arc<Service>>) -> Json<Value> {
-    let version = &service.member.version;
-    let (minor, _) = version.rsplit_once('.').unwrap_or_default();
-    Json(json!({ "etcdserver": version, "etcdcluster": format!("{minor}.0") }))
+    Json(json!({ "etcdserver": service.member.version, "etcdcluster": service.member.minor_version() }))
 }
 
 /// Checks the health by reading a key, as etcd does.

@@ -5,20 +5,18 @@ use bytes::Bytes;
 use etcd::{Budget, Candidate, Error, Front};
 use futures::future::{BoxFuture, FutureExt, ok, ready};
 use observe::metrics::etcd::EtcdCall;
-use prost::Message;
 use proto::etcdserverpb as pb;
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::request_op::Request;
 use rights::{Change, Key, Need, Scope};
 
 use super::calls::Service;
-use super::json::FromJson;
 use super::needs::Check;
 use crate::access::{Access, Authorizer};
 use crate::kv::Cost;
 
-/// A request with one answer.
-pub(super) trait Call: Message + Default + FromJson + 'static {
+/// A request with one answer, or one step of a stream.
+pub(super) trait Call: Send + 'static {
     type Answer: Send;
     const LABEL: EtcdCall;
 

@@ -41,7 +41,7 @@ mod unserved;
 
 pub use self::forward::Forwarder;
 pub use self::limits::SharedBounds;
-pub(crate) use self::limits::answers::{Answers, Reservation};
+pub(crate) use self::limits::answers::{Answers, GivenUp, Reservation, Sending};
 pub(crate) use self::limits::fairness::{Cost, Entry};
 #[cfg(test)]
 pub(crate) use self::limits::intake::Intake;

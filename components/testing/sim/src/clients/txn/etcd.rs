@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use etcd::{Config, Error, Front, SpanBounds, WatchStream};
+use etcd::{Config, Cursor, Error, Front, SpanBounds, WatchStream};
 use futures::channel::mpsc::{UnboundedSender, unbounded};
 use futures::future::{join, join_all};
 use futures::{FutureExt, StreamExt};
@@ -174,12 +174,31 @@ impl Client {
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Error> {
         let call = self.number();
         self.tell(EtcdEvent::Calls(call));
-        let response = self.front.range(request.clone(), ANY_MEMORY).await?;
+        let is_streamed = request.sort_order() == SortOrder::None && call.is_multiple_of(2);
+        let response = if is_streamed {
+            self.stream(request.clone()).await?
+        } else {
+            self.front.range(request.clone(), ANY_MEMORY).await?
+        };
         let asked = TxnRequest { success: operations([Request::RequestRange(request)]), ..Default::default() };
         let responses = vec![ResponseOp { response: Some(Response::ResponseRange(response.clone())) }];
         let told = TxnResponse { header: response.header, succeeded: true, responses };
         self.tell(EtcdEvent::Answered(call, Arc::new((asked, told))));
         Ok(response)
+    }
+
+    /// Reads a RangeStream to its end, and merges its pieces.
+    async fn stream(&self, request: RangeRequest) -> Result<RangeResponse, Error> {
+        let mut merged = RangeResponse::default();
+        let mut next = Some(Cursor::new(request));
+        while let Some(cursor) = next {
+            let step = self.front.range_stream(cursor, ANY_MEMORY).await?;
+            for piece in step.pieces.into_iter().filter_map(|piece| piece.range_response) {
+                merged = RangeResponse { kvs: [merged.kvs, piece.kvs].concat(), ..piece };
+            }
+            next = step.next;
+        }
+        Ok(merged)
     }
 
     /// Reads a key. If it is unchanged, writes it or other keys.
