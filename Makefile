@@ -156,7 +156,7 @@ pods: setup ## run servers and a log backup as the pods of etc/kubernetes-secure
 	$(ALONE) unshare --net --pid --kill-child --mount-proc python3 tests/kubernetes/pods.py "$$program" "$$programs/kubectl"
 
 etcd-model: export WANTED = $(call unless,etcdctl --help,etcd-client)
-etcd-model: setup ## compare users, roles and random requests with etcd 3.6, also while servers restart and are cut off, and move data between both; builds that etcd with Go
+etcd-model: setup ## compare users, roles and random requests with etcd 3.7, also while servers restart and are cut off, and move data between both; builds that etcd with Go
 	@etcd=$$(scripts/etcd); $(call long_tests,$(addprefix system::etcd::,model:: moving:: tools::make_mirror),PATH="$$etcd:$$PATH")
 
 patroni: export WANTED := patroni $(if $(shell command -v dpkg-query),python3-etcd) $(if $(wildcard /usr/lib/postgresql/*/bin/initdb)$(shell command -v initdb),,postgresql)

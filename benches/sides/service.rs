@@ -153,8 +153,11 @@ impl Service {
     ///
     /// # Errors
     /// As [`start`](Self::start).
-    pub fn as_etcd(has_local_reads: bool, directory: &Path, runtime: &Runtime) -> Result<Self, String> {
-        let settings = &[("ETCD__LOCAL_READS", if has_local_reads { "true" } else { "false" })];
+    pub fn as_etcd(
+        settings: &[(&'static str, &'static str)],
+        directory: &Path,
+        runtime: &Runtime,
+    ) -> Result<Self, String> {
         Self::host(&Hosted { serves_etcd: true, settings, ..Hosted::default() }, directory, runtime)
     }
 

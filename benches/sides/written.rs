@@ -93,6 +93,11 @@ pub fn most_memory_kib(process: &Process) -> Option<f64> {
     number_in(&process_directory(process).join("status"), "VmHWM:")
 }
 
+/// The memory of a process that is in RAM now, without the pages of files.
+pub fn anonymous_memory_kib(process: &Process) -> Option<f64> {
+    number_in(&process_directory(process).join("status"), "RssAnon:")
+}
+
 /// The bytes that the threads with a name have written.
 fn written_by(stores: &[Process], name: &str) -> Result<f64, &'static str> {
     let threads = stores.iter().flat_map(|store| process_directory(store).join("task").read_dir()).flatten().flatten();

@@ -8,10 +8,12 @@ mod events;
 mod leases;
 mod objects;
 mod reads;
+mod streams;
 mod writes;
 
 use std::process::Command;
 
+use bytes::Bytes;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
@@ -37,13 +39,15 @@ pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
         return Ok(());
     };
     println!(" against {version}");
-    let parts: [(&str, Part); 17] = [
+    let parts: [(&str, Part); 19] = [
         ("ETCD-put", |options, report| writes::puts(Layout::Default, options, report)),
         ("ETCD-hot", writes::hot_puts),
         ("ETCD-update", writes::updates),
         ("ETCD-fan", writes::fan_out),
         ("ETCD-get", reads::gets),
         ("ETCD-list", reads::lists),
+        ("ETCD-stream", streams::times),
+        ("ETCD-long-stream", streams::memory),
         ("ETCD-count", reads::counts),
         ("ETCD-event", events::delays),
         ("ETCD-txn", |options, report| writes::transactions(Layout::Default, options, report)),
@@ -65,6 +69,8 @@ enum Layout {
     Default,
     /// With `etcd.local-reads`.
     LocalReads,
+    /// With a block cache of a few megabytes.
+    SmallCache,
     /// Four regions, each with a quarter of the keys of the puts. The records of leases lie in the last one.
     Split,
 }
@@ -86,9 +92,14 @@ impl Cluster {
     fn ours(layout: Layout, options: &Options) -> Result<Self, String> {
         let directory = directory(options)?;
         let runtime = clients::runtime()?;
-        let service = Service::as_etcd(layout == Layout::LocalReads, directory.path(), &runtime)?;
+        let settings: &[_] = match layout {
+            Layout::LocalReads => &[("ETCD__LOCAL_READS", "true")],
+            Layout::SmallCache => &[("STATE_ENGINE__BLOCK_CACHE_BYTES", "8MiB")],
+            Layout::Default | Layout::Split => &[],
+        };
+        let service = Service::as_etcd(settings, directory.path(), &runtime)?;
         if layout == Layout::Split {
-            split(&service)?;
+            split(&service, [4, 8, 12].map(first_key))?;
         }
         let clients = service.etcd_clients(CONNECTIONS, &runtime)?;
         Ok(Self { clients, runtime, servers: Servers::Ours(service), _directory: directory })
@@ -115,8 +126,9 @@ impl Cluster {
     }
 }
 
-fn split(service: &Service) -> Result<(), String> {
-    let borders = [4, 8, 12].map(|region| format!("etcd/k/{}", String::from_utf8_lossy(&first_key(region))));
+/// Splits our regions at keys of etcd's clients.
+fn split(service: &Service, borders: impl IntoIterator<Item = Bytes>) -> Result<(), String> {
+    let borders = borders.into_iter().map(|border| format!("etcd/k/{}", String::from_utf8_lossy(&border)));
     let mut ctl = Command::new(this_build());
     ctl.args(["ctl", "--pd", service.address(0), "split"]).args(borders);
     let output = ctl.output().map_err(|error| format!("ctl does not start: {error}"))?;
@@ -152,7 +164,7 @@ impl Turns {
     fn report(&self, what: &str, figure: fn(&Sample) -> f64, goal: Goal, report: &mut Report) {
         let (what, goal) = match self.layout {
             Layout::Split => (format!("{what} in four regions"), Goal::None),
-            Layout::Default | Layout::LocalReads => (what.to_owned(), goal),
+            Layout::Default | Layout::LocalReads | Layout::SmallCache => (what.to_owned(), goal),
         };
         report.add("ETCD", format!("{what} ÷ etcd"), Spread::of_ratio(&self.ours, &self.etcd, figure), goal);
         report.add("", what, Spread::of(figures(&self.ours, figure)), Goal::None);

@@ -3,7 +3,9 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use proto::etcdserverpb::{KeyValue, RangeRequest};
+use proto::etcdserverpb::{KeyValue, RangeRequest, RangeStreamResponse};
+use tonic::codegen::http::uri::PathAndQuery;
+use tonic_prost::ProstCodec;
 use types::seed::Rng;
 use types::{KeyRange, successor};
 
@@ -48,4 +50,19 @@ pub async fn list(client: &EtcdClient, mut visit: impl FnMut(&KeyValue)) -> Resu
             request.revision = page.header.map_or(0, |header| header.revision);
         }
     }
+}
+
+/// Lists all objects with one RangeStream. Gives their number.
+pub async fn stream(client: &EtcdClient) -> Result<u64, String> {
+    let KeyRange { start, end } = KeyRange::prefix(PREFIX);
+    let request = tonic::Request::new(RangeRequest { key: start, range_end: end, ..RangeRequest::default() });
+    let path = PathAndQuery::from_static("/etcdserverpb.KV/RangeStream");
+    let codec = ProstCodec::<RangeRequest, RangeStreamResponse>::default();
+    let mut connection = client.ready().await.map_err(words)?;
+    let mut pieces = connection.server_streaming(request, path, codec).await.map_err(words)?.into_inner();
+    let mut count = 0;
+    while let Some(piece) = pieces.message().await.map_err(words)? {
+        count += piece.range_response.map_or(0, |piece| piece.kvs.len() as u64);
+    }
+    Ok(count)
 }

@@ -16,6 +16,7 @@ use super::{Fronts, RealEtcd, await_health, is_missing};
 use crate::chaos::network::Network;
 use crate::chaos::plan::Party;
 use crate::chaos::proxies::Proxies;
+use crate::support::wait::until;
 use crate::support::{ClusterShape, run, run_within};
 
 /// So many calls lie between two watches.
@@ -45,7 +46,7 @@ fn translate(value: &mut Value, change: &impl Fn(&str, i64) -> i64) {
 /// Removes what may differ: the ids of members, the time that a lease has left, and the order of lists that etcd takes
 /// from a map.
 fn normalise(mut answer: Value) -> Value {
-    // The gateway of etcd 3.6 has only this field, and earlier ones repeat it.
+    // Since etcd 3.6 the gateway has only this field, and earlier ones repeat it.
     if let Some(message) = answer.get("message") {
         answer["error"] = message.clone();
     }
@@ -65,6 +66,23 @@ fn normalise(mut answer: Value) -> Value {
     answer
 }
 
+/// Removes the leases from all listed pairs. With `keys_only`, etcd 3.7 leaves them out, and earlier versions do not.
+fn forget_leases(answer: &mut Value) {
+    if let Some(Value::Array(pairs)) = answer.get_mut("kvs") {
+        pairs.iter_mut().filter_map(Value::as_object_mut).for_each(|pair| drop(pair.remove("lease")));
+    }
+    match answer {
+        Value::Array(values) => values.iter_mut().for_each(forget_leases),
+        Value::Object(fields) => fields.values_mut().for_each(forget_leases),
+        _ => {}
+    }
+}
+
+/// Whether a request has a field at any depth, under either of its names.
+fn has_field(request: &Value, name: &str) -> bool {
+    request.to_string().to_lowercase().replace('_', "").contains(&format!("\"{}\":", name.replace('_', "")))
+}
+
 struct Comparison {
     model: Endpoint,
     ours: Vec<Endpoint>,
@@ -72,6 +90,8 @@ struct Comparison {
     /// Our revision for each of the model's, from 1 on.
     revisions: Vec<i64>,
     calls: usize,
+    /// The number of compared streams, or `None` if the model or the protocol has no RangeStream.
+    streams: Option<usize>,
     errors: BTreeSet<String>,
     events: usize,
 }
@@ -80,8 +100,11 @@ impl Comparison {
     async fn new(real: &RealEtcd, fronts: &Fronts, wire: Wire, seed: u64) -> Self {
         let ours: Vec<_> = fronts.addresses.iter().map(|address| Endpoint::new(address, wire)).collect();
         let first = revision(&ours[0].call("kv/range", json!({ "key": base64("a") })).await);
+        let model = Endpoint::new(&real.address, wire);
+        let has_streams = wire == Wire::Grpc && model.range_stream(json!({ "key": base64("a") })).await["code"] != 12;
         Self {
-            model: Endpoint::new(&real.address, wire),
+            model,
+            streams: has_streams.then_some(0),
             ours,
             requests: Requests::new(seed),
             revisions: vec![first],
@@ -94,6 +117,9 @@ impl Comparison {
     async fn run(&mut self, calls: u64) {
         for step in 1..=calls {
             let (path, request) = self.requests.call();
+            if path == "kv/range" && self.streams.is_some() {
+                self.stream(request.clone()).await;
+            }
             self.call(path, request).await;
             if step % WATCH_PERIOD == 0 {
                 self.watch().await;
@@ -102,10 +128,11 @@ impl Comparison {
     }
 
     fn end(self, wire: Wire, seed: u64) {
-        let Self { calls, revisions, errors, events, .. } = self;
+        let Self { calls, revisions, errors, events, streams, .. } = self;
+        let streams = streams.unwrap_or(0);
         let (writes, kinds) = (revisions.len() - 1, errors.len());
         println!(
-            "{wire:?}, seed {seed}: {calls} calls agree, with {writes} writes, {events} events and {kinds} kinds of errors"
+            "{wire:?}, seed {seed}: {calls} calls agree, with {writes} writes, {streams} streams, {events} events and {kinds} kinds of errors"
         );
         assert!(writes > 50 && events > 20 && kinds > 5, "the run was too dull: {errors:?}");
     }
@@ -138,7 +165,7 @@ impl Comparison {
     async fn call(&mut self, path: &str, request: Value) {
         let server = self.next_server();
         let mut expected = self.model.call(path, request.clone()).await;
-        // The gateway of etcd 3.6 has 400 for a failed precondition. We keep the status of our releases.
+        // Since etcd 3.6 the gateway has 400 for a failed precondition. We keep the status of our releases.
         if expected["status"] == "400" && expected["code"] == 9 {
             expected["status"] = "412".into();
         }
@@ -158,7 +185,28 @@ impl Comparison {
             _ => {}
         }
         self.errors.extend(error.map(str::to_owned));
-        assert_eq!(normalise(self.to_model(found)), normalise(expected), "call {}: {path} {request}", self.calls);
+        self.assert_agree(path, &request, [self.to_model(found), expected]);
+    }
+
+    /// Asks both for a RangeStream. The pieces may differ, but not their sum.
+    async fn stream(&mut self, mut request: Value) {
+        // With a sort target and no order, etcd sorts each piece, and then goes on behind a wrong key.
+        if !has_field(&request, "sort_order") {
+            request.as_object_mut().unwrap().retain(|name, _| !name.starts_with("sort"));
+        }
+        let server = self.next_server();
+        let expected = self.model.range_stream(request.clone()).await;
+        let found = self.ours[server].range_stream(self.to_ours(request.clone())).await;
+        self.streams = self.streams.map(|streams| streams + usize::from(expected["error"].is_null()));
+        self.assert_agree("RangeStream", &request, [self.to_model(found), expected]);
+    }
+
+    fn assert_agree(&self, call: &str, request: &Value, mut answers: [Value; 2]) {
+        if has_field(request, "keys_only") {
+            answers.iter_mut().for_each(forget_leases);
+        }
+        let [found, expected] = answers.map(normalise);
+        assert_eq!(found, expected, "call {}: {call} {request}", self.calls);
     }
 
     /// Opens a watch at both, and lets it run into a put and a delete of a key in its range.
@@ -263,10 +311,17 @@ fn a_script_with_users_and_roles_gets_the_answers_of_etcd() {
     });
 }
 
+#[derive(Clone, Copy)]
+enum Failure {
+    Stop,
+    Kill,
+    Cut,
+}
+
 /// The calls go on at the other two servers. Old revisions must outlast many life times of old versions (E15).
 #[test]
 #[ignore = "make etcd-model runs it"]
-fn the_answers_agree_while_each_server_restarts_and_is_cut_off() {
+fn the_answers_agree_while_regions_split_and_each_server_fails() {
     run_within(Duration::from_secs(600), async {
         let (wire, seed) = (Wire::Grpc, variable("RAFTYARD_ETCD_SEED", 3));
         let calls = variable("RAFTYARD_ETCD_CALLS", 200);
@@ -277,16 +332,29 @@ fn the_answers_agree_while_each_server_restarts_and_is_cut_off() {
         let real = RealEtcd::start().await;
         let mut comparison = Comparison::new(&real, &fronts, wire, seed).await;
         comparison.requests.leases = Some(BTreeSet::new());
-        for (store, is_cut) in [false, true].into_iter().flat_map(|is_cut| (0..3).map(move |store| (store, is_cut))) {
+        assert!(comparison.streams.is_some(), "the etcd on PATH is older than 3.7");
+        let failures = [Failure::Stop, Failure::Kill, Failure::Cut].into_iter();
+        let failures = failures.flat_map(|failure| (0..3).map(move |store| (failure, store)));
+        for ((failure, store), border) in failures.zip(["c", "a", "d", "b", "aa", "c/1", "e", "b0", "0"]) {
             fronts.cluster.healthy().await;
+            until("the region splits", async || fronts.cluster.ctl(&["split", &format!("etcd/k/{border}")])).await;
             comparison.ours.remove(store);
-            if is_cut {
-                network.set_isolated(Party::Store(store), true);
-                comparison.run(calls).await;
-                network.set_isolated(Party::Store(store), false);
-            } else {
-                tokio::join!(fronts.cluster.stores[store].stop(), comparison.run(calls));
-                fronts.cluster.stores[store].start();
+            let server = &mut fronts.cluster.stores[store];
+            match failure {
+                Failure::Stop => {
+                    tokio::join!(server.stop(), comparison.run(calls));
+                    server.start();
+                }
+                Failure::Kill => {
+                    server.kill();
+                    comparison.run(calls).await;
+                    server.start();
+                }
+                Failure::Cut => {
+                    network.set_isolated(Party::Store(store), true);
+                    comparison.run(calls).await;
+                    network.set_isolated(Party::Store(store), false);
+                }
             }
             await_health(&fronts.addresses[store]).await;
             comparison.ours.insert(store, Endpoint::new(&fronts.addresses[store], wire));
