@@ -90,7 +90,7 @@ fn ctl_founds_the_cluster_and_names_what_its_coordinator_lacks() {
 #[test]
 fn an_upgrade_stops_a_pod_only_within_the_disruption_budget() {
     let settings: Vec<&str> = MANIFEST.lines().map(str::trim).filter(|line| !line.starts_with('#')).collect();
-    for needed in ["updateStrategy: {type: OnDelete", "maxUnavailable: 1", "httpGet: {path: /readyz"] {
+    for needed in ["updateStrategy: {type: OnDelete", "maxUnavailable: 1", "httpGet: {path: \"/readyz?whole\""] {
         assert!(settings.iter().any(|line| line.starts_with(needed)), "{needed}");
     }
     let commands: String = include_str!("../../docs/kubernetes.md").split("```").skip(1).step_by(2).collect();
