@@ -1,6 +1,6 @@
 //! `raftyard ctl recover` against real stores that have lost their quorum.
 //!
-//! `make test` runs the first test. Each test waits ten seconds for the silence of the failed stores, so
+//! `make test` runs two of the tests. Each test waits ten seconds for the silence of the failed stores, so
 //! `make test-long` runs the others.
 //!
 //! Reading order: this file, [`disaster`], then [`two_of_three`], [`three_of_five`], [`interrupted`], [`late_disk`],
@@ -38,6 +38,11 @@ fn two_of_three_stores_of_a_bank_are_lost() {
 #[ignore = "make test-long runs it"]
 fn a_recovery_ends_cursors_and_holds() {
     run(two_of_three::watched());
+}
+
+#[test]
+fn health_offers_a_recovery_when_a_store_fails_after_another_was_given_up() {
+    run(two_of_three::one_after_the_other());
 }
 
 #[test]

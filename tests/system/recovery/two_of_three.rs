@@ -13,7 +13,7 @@ use crate::support::ledger::Ledger;
 use crate::support::placement::Placement;
 use crate::support::settings::pause;
 use crate::support::wait::until;
-use crate::support::{Cluster, ClusterShape};
+use crate::support::{Cluster, ClusterShape, http};
 
 /// The survivor has no replica of the keys from `z` on.
 pub async fn raw(mut shape: ClusterShape) {
@@ -165,4 +165,28 @@ pub async fn watched() {
     failed.run(&cluster, &["--accept", "all"], 0);
     cluster.ctl(&["put", "after", "v"]).unwrap();
     assert!(watch(&cluster, "new").unwrap().contains(r#"{"key":"after""#), "a repeated command ends no cursor");
+}
+
+/// The first store is given up, but stays a voter, because no store can take its place. Then the second one fails.
+pub async fn one_after_the_other() {
+    let mut cluster = Cluster::start(ClusterShape::default().hosted()).await;
+    let (first, both) = (Failed::at(&cluster, &[2]).await, Failed::at(&cluster, &[1, 2]).await);
+    cluster.stores[2].kill();
+    until("the store is given up", async || cluster.ctl(&["store", "remove", &first.0, "--lost"])).await;
+    let survivor = &cluster.stores[0];
+    until("the survivor knows that", async || {
+        let status = http::json(&survivor.address, "/raftyard/coordinator").await?;
+        if status["stores"].as_array().unwrap().len() == 2 { Ok(()) } else { Err(status.to_string()) }
+    })
+    .await;
+    write(&cluster, "before").await;
+    cluster.stores[1].kill();
+    let command = format!("`raftyard ctl recover --failed {} --accept newest`", both.0);
+    until("health names the command", async || match cluster.ctl(&["health"]) {
+        Err(said) if said.contains(&command) => Ok(()),
+        Ok(said) | Err(said) => Err(said),
+    })
+    .await;
+    both.recover(&cluster, "newest").await;
+    assert_eq!(cluster.raw_client().await.get("e").await.unwrap().unwrap(), "before");
 }

@@ -80,8 +80,8 @@ impl Probes {
         self.silent = stores.iter().filter(is_silent).map(Store::id).collect();
     }
 
-    /// After [`judge`](Self::judge), adds the stores that were given up: regions name them, and the coordinator does
-    /// not list them among its `stores`. Leaders report members as down only after minutes.
+    /// After [`judge`](Self::judge), adds the stores that were given up: regions name them, and they are not among
+    /// the cluster's `stores`. Leaders report members as down only after minutes.
     pub fn miss_lost_stores(&mut self, stores: &[Store], regions: &[Region]) {
         let listed: BTreeSet<StoreId> = stores.iter().map(Store::id).collect();
         let named = regions.iter().flat_map(|region| &region.peers).map(|peer| StoreId(peer.store_id));

@@ -157,8 +157,10 @@ impl Poller {
             *known = stores;
             regions
         });
-        if known.is_empty() && regions.is_err() {
-            *known = hosting.as_ref().map(Hosting::membership_list).unwrap_or_default();
+        if regions.is_err() {
+            let mut listed = hosting.as_ref().map(Hosting::membership_list).unwrap_or_default();
+            listed.retain(|store| known.iter().all(|other| other.id() != store.id()));
+            known.extend(listed);
         }
         // The address cache has no id of the cluster.
         let cluster_id = hosting.as_ref().ok().and_then(|hosting| hosting.cluster_id);
@@ -203,6 +205,10 @@ impl Poller {
                 poll.regions = self.regions_of_stores(&poll).await;
                 poll.region_count = poll.regions.len();
                 poll.regions.truncate(MAX_REGIONS);
+                // Without the coordinator, only a membership list can show that a store was given up.
+                if !poll.hosting.stores.is_empty() {
+                    poll.probes.miss_lost_stores(known, &poll.regions);
+                }
             }
         }
         let borders = Borders::of(poll.kind);
