@@ -205,12 +205,14 @@ impl Clients {
 
     /// Allows the loss of all that was acknowledged between `since` and now. The documents count as written at zero.
     pub fn forgive(&self, since: Duration) {
+        self.tenant.iter().for_each(Tenant::note_loss);
         let forgiven = &mut self.ledger.lock().unwrap().forgiven;
         *forgiven = Some((forgiven.map_or(since, |(earlier, _)| earlier.min(since)), self.clock.now()));
     }
 
     /// Allows the loss of the writes after the checkpoint of a failover. So deleted junk may be back.
     pub fn forgive_after(&self, checkpoint: Timestamp) {
+        self.tenant.iter().for_each(Tenant::note_loss);
         let ledger = &mut *self.ledger.lock().unwrap();
         ledger.receipts.retain(|receipt| receipt.revision <= revision_at(checkpoint));
         if ledger.has_flooded {

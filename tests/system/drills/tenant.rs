@@ -100,6 +100,11 @@ impl Tenant {
         Ok(())
     }
 
+    /// A recovery or a failover may lose the larger quota, or the deletes. The tenant then follows the advice again.
+    pub fn note_loss(&self) {
+        self.memory.lock().unwrap().has_followed_advice = false;
+    }
+
     /// Deletes the keys of the etcd port with a prefix.
     pub async fn delete(&self, site: &Site, prefix: &str) -> Result<(), String> {
         post(site, "/v3/kv/deleterange", with_prefix(prefix).to_string()).await?;
