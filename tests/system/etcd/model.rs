@@ -66,21 +66,23 @@ fn normalise(mut answer: Value) -> Value {
     answer
 }
 
-/// Removes the leases from all listed pairs. With `keys_only`, etcd 3.7 leaves them out, and earlier versions do not.
-fn forget_leases(answer: &mut Value) {
-    if let Some(Value::Array(pairs)) = answer.get_mut("kvs") {
+/// Removes the leases from the answer of each Range that has `keys_only`, also within a Txn.
+fn forget_leases(request: &Value, answer: &mut Value) {
+    if let Some(Value::Array(pairs)) = answer.get_mut("kvs").filter(|_| has_field(request, "keys_only")) {
         pairs.iter_mut().filter_map(Value::as_object_mut).for_each(|pair| drop(pair.remove("lease")));
     }
-    match answer {
-        Value::Array(values) => values.iter_mut().for_each(forget_leases),
-        Value::Object(fields) => fields.values_mut().for_each(forget_leases),
-        _ => {}
-    }
+    let branch = &request[if answer["succeeded"] == true { "success" } else { "failure" }];
+    let Some(Value::Array(responses)) = answer.get_mut("responses") else { return };
+    // An operation and its response are objects with one field, whose name tells their kind.
+    let requests = branch.as_array().into_iter().flatten().flat_map(|it| it.as_object().unwrap().values());
+    let answers = responses.iter_mut().flat_map(|it| it.as_object_mut().unwrap().values_mut());
+    requests.zip(answers).for_each(|(request, answer)| forget_leases(request, answer));
 }
 
-/// Whether a request has a field at any depth, under either of its names.
+/// Whether a request has a field, under either of its names.
 fn has_field(request: &Value, name: &str) -> bool {
-    request.to_string().to_lowercase().replace('_', "").contains(&format!("\"{}\":", name.replace('_', "")))
+    let plain = |name: &str| name.to_lowercase().replace('_', "");
+    request.as_object().is_some_and(|fields| fields.keys().any(|field| plain(field) == plain(name)))
 }
 
 struct Comparison {
@@ -92,6 +94,8 @@ struct Comparison {
     calls: usize,
     /// The number of compared streams, or `None` if the model or the protocol has no RangeStream.
     streams: Option<usize>,
+    /// With `keys_only`, etcd 3.7 leaves the leases out. Earlier versions send them, and so do we.
+    omits_leases: bool,
     errors: BTreeSet<String>,
     events: usize,
 }
@@ -101,10 +105,12 @@ impl Comparison {
         let ours: Vec<_> = fronts.addresses.iter().map(|address| Endpoint::new(address, wire)).collect();
         let first = revision(&ours[0].call("kv/range", json!({ "key": base64("a") })).await);
         let model = Endpoint::new(&real.address, wire);
-        let has_streams = wire == Wire::Grpc && model.range_stream(json!({ "key": base64("a") })).await["code"] != 12;
+        let status = Endpoint::new(&real.address, Wire::Json).call("maintenance/status", json!({})).await;
+        let minor: u32 = status["version"].as_str().unwrap().split('.').nth(1).unwrap().parse().unwrap();
         Self {
             model,
-            streams: has_streams.then_some(0),
+            streams: (wire == Wire::Grpc && minor >= 7).then_some(0),
+            omits_leases: minor >= 7,
             ours,
             requests: Requests::new(seed),
             revisions: vec![first],
@@ -129,6 +135,7 @@ impl Comparison {
 
     fn end(self, wire: Wire, seed: u64) {
         let Self { calls, revisions, errors, events, streams, .. } = self;
+        assert!(streams.is_none_or(|streams| streams > 5), "the run has compared only {streams:?} streams");
         let streams = streams.unwrap_or(0);
         let (writes, kinds) = (revisions.len() - 1, errors.len());
         println!(
@@ -202,8 +209,8 @@ impl Comparison {
     }
 
     fn assert_agree(&self, call: &str, request: &Value, mut answers: [Value; 2]) {
-        if has_field(request, "keys_only") {
-            answers.iter_mut().for_each(forget_leases);
+        if self.omits_leases {
+            answers.iter_mut().for_each(|answer| forget_leases(request, answer));
         }
         let [found, expected] = answers.map(normalise);
         assert_eq!(found, expected, "call {}: {call} {request}", self.calls);

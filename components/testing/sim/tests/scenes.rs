@@ -106,6 +106,8 @@ scenes! {
     a_follower_is_read_in_the_future: 1;
     // A follower serves a read of the newest version (V9; TiKV 14715), or needs its leader below its statement.
     a_follower_is_cut_off: 1;
+    // A replica that lags delays each step of a RangeStream (E21).
+    a_slow_stream_returns_to_the_leaders: 1;
 
     // A range is resolved above the secondary lock of a committed transaction (W4).
     a_watch_meets_a_secondary: 0;

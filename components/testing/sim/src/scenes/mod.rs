@@ -149,6 +149,7 @@ pub const SCENES: &[Scene] = &[
     scene!(replicas::a_follower_has_an_old_lock),
     scene!(replicas::a_follower_is_read_in_the_future),
     scene!(replicas::a_follower_is_cut_off),
+    scene!(replicas::a_slow_stream_returns_to_the_leaders),
     scene!(oracle::a_question_is_in_flight),
     scene!(oracle::blind_writes_come_quickly),
     scene!(oracle::a_read_lies_ahead),

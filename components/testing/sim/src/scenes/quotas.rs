@@ -7,7 +7,7 @@ use bytes::Bytes;
 use etcd::{Config, Front};
 use proto::etcdserverpb::{DeleteRangeRequest, PutRequest};
 use rights::{Change, Key, QUOTA_EXCEEDED, Secret};
-use txn::TxnOptions;
+use txn::{Client, TxnOptions};
 use types::{KeyRange, StoreId, level};
 
 use super::stage::{Played, StagedCluster, require};
@@ -68,7 +68,7 @@ impl StagedCluster<'_> {
         self.pass(3 * LIFE_TIME)
     }
 
-    fn etcd_front(&mut self) -> Played<Front> {
+    pub(super) fn etcd_front(&mut self, client: &Client) -> Played<Front> {
         let config = Config {
             cluster: CLUSTER,
             store: StoreId(1),
@@ -78,7 +78,7 @@ impl StagedCluster<'_> {
             level: Arc::new(level::NEWEST.into()),
             ..Config::default()
         };
-        let front = start_front(&self.client, config);
+        let front = start_front(client, config);
         let started = front.clone();
         self.run("the start of a front", Box::pin(async move { started.sync().await }))?;
         Ok(front)
@@ -132,7 +132,7 @@ impl StagedCluster<'_> {
 pub(super) fn updates_leave_a_history_under_a_quota(stage: &mut StagedCluster<'_>) -> Played {
     const PREFIX: &[u8] = b"etcd/k/shop/";
     stage.open()?;
-    let front = stage.etcd_front()?;
+    let front = stage.etcd_front(&stage.client.clone())?;
     stage.set_quota(PREFIX, 64 << 10)?;
     for turn in 0..90 {
         let written = stage.put_at_front(&front, "shop/state".to_owned(), 2000)?;

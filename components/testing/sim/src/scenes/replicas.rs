@@ -3,13 +3,17 @@
 
 use std::time::Duration;
 
+use etcd::Cursor;
 use mvcc::{Answer, Request};
+use proto::etcdserverpb::RangeRequest;
 use proto::kvrpcpb::{Context, GetRequest, GetResponse, IsolationLevel, Op, ScanRequest};
 use types::{RequestError, Timestamp};
 
+use super::actors::Mishap;
 use super::requests::{commit, get, one_phase, one_phase_of, prewrite};
 use super::stage::{MOMENT, Played, StagedCluster, require};
 use crate::faults::{self, Fault};
+use crate::fronts::ANY_MEMORY;
 
 const FOLLOWER: usize = 1;
 const SECOND: Duration = Duration::from_secs(1);
@@ -150,4 +154,31 @@ pub(super) fn a_follower_is_cut_off(stage: &mut StagedCluster<'_>) -> Played {
     stage.get_at_follower("first", old)?;
     let now = stage.timestamp()?;
     stage.require_leader_for(replica_get("first", now))
+}
+
+/// A RangeStream passes eleven regions in four steps. It turns to the replicas after its first step. Its second step is
+/// slow, so it returns to the leaders for good.
+pub(super) fn a_slow_stream_returns_to_the_leaders(stage: &mut StagedCluster<'_>) -> Played {
+    stage.open()?;
+    let (client, tap) = stage.tapped_client();
+    let front = stage.etcd_front(&client)?;
+    (0..10).try_for_each(|border| stage.split(&format!("etcd/k/{border}")))?;
+    stage.pass(2 * SECOND)?;
+    let all = RangeRequest { key: vec![0].into(), range_end: vec![0].into(), ..Default::default() };
+    let mut next = Some(Cursor::new(all));
+    let mut asked_replicas = Vec::new();
+    while let Some(cursor) = next {
+        tap.take_sent();
+        let front = front.clone();
+        let step = stage.spawn(Box::pin(async move { front.range_stream(cursor, ANY_MEMORY).await }))?;
+        if asked_replicas.len() == 1 {
+            tap.set(Mishap::HoldsRequests);
+            stage.pass(SECOND)?;
+            tap.set(Mishap::None);
+        }
+        next = stage.wait(step)?.map_err(|error| format!("scene: a step of the stream fails: {error:?}"))?.next;
+        let asks_replica = |request: &Request| matches!(request, Request::Scan(scan) if scan.context == at_replica());
+        asked_replicas.push(tap.take_sent().iter().any(asks_replica));
+    }
+    require(asked_replicas == [false, true, false, false], "only the second step may ask replicas", asked_replicas)
 }
