@@ -66,7 +66,10 @@ impl Tasks {
         clock.tell(format_args!("TASK {} to {}", task.word(), side.word()));
         let job = standby.start_ctl(&["standby", "switchover"]);
         match job.finish_unless(|said| is_killed(said) || clock.now() > deadline).await {
-            Ok(_) => world.primary = side,
+            Ok(_) => {
+                world.primary = side;
+                world.forget_complaints();
+            }
             Err(said) if is_killed(&said) => clock.tell(format_args!("the switchover is killed: {}", last_line(&said))),
             Err(said) => {
                 clock.tell(format_args!("the switchover fails: {}", last_line(&said)));

@@ -73,10 +73,14 @@ impl World {
     pub async fn command(&mut self, side: Side, words: &[&str]) -> Result<String, String> {
         let said = self[side].ctl(&[&["--json"], words].concat()).await?;
         if words[0] == "standby" {
-            // The command has changed what the services have complained of.
-            self.sites.iter_mut().flat_map(|site| &mut site.services).for_each(Service::forget_last_line);
+            self.forget_complaints();
         }
         Ok(said)
+    }
+
+    /// A command of `ctl standby` has changed what the services have complained of. Health names one that is missing.
+    pub fn forget_complaints(&mut self) {
+        self.sites.iter_mut().flat_map(|site| &mut site.services).for_each(Service::forget_last_line);
     }
 }
 
