@@ -1,5 +1,6 @@
 //! "Healthy" and "ready" are true.
 
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use client::admin::{self, Watch};
@@ -34,6 +35,22 @@ fn a_store_that_only_clients_cannot_reach_is_a_problem() {
         let mut refused = overview.problems.iter().filter(|problem| problem.kind == Kind::ClientsRefused);
         refused.next().is_some_and(|problem| problem.store_ids == [store.store_id().0]) && refused.next().is_none()
     }));
+}
+
+/// Health would miss the leaders at such a store, and report their regions as without a quorum.
+#[test]
+fn a_store_that_has_joined_since_the_last_poll_is_asked_without_the_coordinator() {
+    let mut cluster = NodeCluster::start();
+    let admin = admin::AdminClient::new(vec![cluster.coordinator_address.clone()], TIMEOUT);
+    let address_cache = Arc::new(OnceLock::new());
+    let cached = Arc::clone(&address_cache);
+    let watch = Watch::new(&admin, move || cached.get().cloned().unwrap_or_default());
+    let lists = async |stores: usize| watch.overview().await.stores.len() == stores;
+    cluster.runtime.block_on(eventually_within(TIMEOUT, "health lists the first stores", async || lists(3).await));
+    cluster.add_store();
+    address_cache.get_or_init(|| cluster.runtime.block_on(admin.stores()).unwrap());
+    cluster.coordinator.take().unwrap().kill();
+    cluster.runtime.block_on(eventually_within(TIMEOUT, "health lists the new store", async || lists(4).await));
 }
 
 #[test]

@@ -158,7 +158,9 @@ impl Poller {
             regions
         });
         if regions.is_err() {
-            let mut listed = hosting.as_ref().map(Hosting::membership_list).unwrap_or_default();
+            // Stores may have joined since the coordinator's last answer. Only a hosted one has a membership list.
+            let membership = hosting.as_ref().map(Hosting::membership_list).unwrap_or_default();
+            let mut listed = if membership.is_empty() { (self.address_cache)() } else { membership };
             listed.retain(|store| known.iter().all(|other| other.id() != store.id()));
             known.extend(listed);
         }
