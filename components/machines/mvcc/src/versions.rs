@@ -99,6 +99,11 @@ impl<'a> Versions<'a> {
         Ok((first_data(&mut cursor, row)?, newest))
     }
 
+    /// Returns the state of a row at a timestamp.
+    pub(crate) fn state(self, row: &[u8], at: Timestamp) -> Result<RowState, ReadError> {
+        read_row(&mut self.row_cursor(key::commit(row, Timestamp::MAX), key::behind(row))?, row, at)
+    }
+
     /// Returns the last change for a new record that will be written at the key `stored`. The result is zero if the row
     /// has no older put or delete.
     pub(crate) fn last_change(self, row: &[u8], stored: &Bytes) -> Result<Timestamp, ReadError> {

@@ -109,6 +109,15 @@ scenes! {
     // A replica that lags delays each step of a RangeStream (E21).
     a_slow_stream_returns_to_the_leaders: 1;
 
+    // A scan misses the lock in a hole of a gap, or closes that hole (G7).
+    a_hole_has_a_lock: 1;
+    // A hole closes below a version, or without the timestamp of its delete (G7).
+    late_readers_pass_a_hole: 1;
+    // A hole closes while a write of its key runs (G7).
+    a_hole_is_read_under_a_write: 1;
+    // A joined gap hides the live keys of one of its parts (G7).
+    gaps_with_holes_are_joined: 1;
+
     // A range is resolved above the secondary lock of a committed transaction (W4).
     a_watch_meets_a_secondary: 0;
     // A pessimistic lock, or a lock without a write, holds a watch (W4).

@@ -28,6 +28,7 @@ mod prewrite;
 mod progress;
 mod range_lock;
 mod read;
+mod runs;
 mod scan;
 mod status;
 mod walk;

@@ -127,7 +127,7 @@ pub(super) fn scan(
         let values = Some(skips + (limit - pairs.len()).min(fitting.unwrap_or(usize::MAX)));
         let query = Query { direction, at: reader.horizon(), changed_after: reader.at, values };
         let mut chunk = walk.next(context, rest, query)?;
-        if !request.key_only && !request.reverse {
+        if !request.key_only && !request.reverse && !chunk.is_sparse {
             let records = chunk.rows.iter_mut().filter_map(|row| Some((&row.row, &mut row.version.as_mut()?.record)));
             let long = records.filter(|(_, record)| record.has_long_value());
             context.versions().load_values(long.collect(), missing_bytes)?;

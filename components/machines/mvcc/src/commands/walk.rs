@@ -2,8 +2,8 @@
 //!
 //! A *row* is an encoded key. A row is *dead* if it has no value at the read's timestamp, and no record above it. Until
 //! GC removes them, many dead rows make a scan slow, as at the head of a queue. So the leader caches ranges of dead
-//! rows as *gaps*. A walk skips the known gaps, and reports the new ones that it finds. A *slice* is the amount of
-//! reading that one evaluation of a request may do.
+//! rows as *gaps*. A walk skips the known gaps, and reports the new ones that it finds. A gap may have a few *holes*:
+//! rows that the walk must still read. A *slice* is the amount of reading that one evaluation of a request may do.
 //!
 //! Each chunk reads versions first, and then only the locks in the range that it has covered. So a short scan does not
 //! pass the tombstones of the locks in the whole region.
@@ -14,11 +14,12 @@ use layer::{Cursor, ReadError};
 use observe::metrics::txn::GapEvent;
 use types::{ColumnFamily, KeyRange, Timestamp, planted};
 
+use super::runs::Runs;
 use crate::context::Context;
-use crate::gaps::{Chain, Gap, Watch};
+use crate::gaps::{Chain, Watch};
 use crate::key;
 use crate::record::Lock;
-use crate::versions::{QUICK_DEAD, RowState, Version, parts, pass, pass_back, read_row, read_row_back};
+use crate::versions::{RowState, Version, parts, pass, pass_back, read_row, read_row_back};
 
 /// The most locks in one chunk, and their most bytes.
 const CHUNK_LOCKS: usize = 4096;
@@ -41,7 +42,7 @@ impl Direction {
     }
 
     /// Turns a pair in the order of the keys into one in the order of the walk, and back.
-    fn order<T>(self, first: T, second: T) -> (T, T) {
+    pub(super) fn order<T>(self, first: T, second: T) -> (T, T) {
         if self == Self::Forward { (first, second) } else { (second, first) }
     }
 
@@ -74,6 +75,13 @@ pub(super) struct Query {
     pub(super) values: Option<usize>,
 }
 
+impl Query {
+    /// Returns whether the walk returns a row with this version.
+    fn wants(&self, version: &Version) -> bool {
+        version.commit_ts > self.changed_after || version.has_value() && self.values.is_some()
+    }
+}
+
 /// A row with a wanted version, or a lock, or both.
 pub(super) struct Row {
     pub(super) row: Bytes,
@@ -90,6 +98,14 @@ pub(super) struct Chunk {
     pub(super) newest: Timestamp,
     /// The rows with a version or a rollback above the query's timestamp. Some may lie beyond the end of the chunk.
     pub(super) newer: Vec<Bytes>,
+    /// Whether the rows are holes of a gap, so that a cursor would pass many deleted keys between them.
+    pub(super) is_sparse: bool,
+}
+
+impl Chunk {
+    fn empty(rest: KeyRange, newest: Timestamp) -> Self {
+        Self { rows: Vec::new(), rest, newest, newer: Vec::new(), is_sparse: true }
+    }
 }
 
 /// What a walk keeps between its chunks, which all read one snapshot.
@@ -108,24 +124,25 @@ impl Walk {
         Self { watch, crowded: None }
     }
 
-    /// Returns the next chunk of `range`. Skips one gap, or reads until the query has its values, the slice is over, or
-    /// a gap begins. The chunk's `rest` is always shorter than `range`.
+    /// Returns the next chunk of `range`. Passes one gap, or the rows before it, and stops early when the query has its
+    /// values or the slice is over. The chunk's `rest` is always shorter than `range`.
     pub(super) fn next(&mut self, context: Context<'_>, range: &KeyRange, query: Query) -> Result<Chunk, ReadError> {
         let direction = query.direction;
-        let metrics = context.mvcc.metrics();
         let overlaps = |gap: &&Chain| gap.range.is_below_end(&range.start) && range.is_below_end(&gap.range.start);
         let mut gaps = self.watch.skippable(query.changed_after).iter().filter(overlaps);
         let gap = if direction == Direction::Forward { gaps.next() } else { gaps.next_back() };
         // End the cursors before the gap. One move could otherwise pass all tombstones in it.
-        let (part, behind_gap) =
-            gap.map_or_else(|| (range.clone(), NO_ROWS), |gap| direction.around(range, &gap.range));
+        let part = gap.map_or_else(|| range.clone(), |gap| direction.around(range, &gap.range).0);
         if part.is_empty() {
-            metrics.gaps[GapEvent::Skipped].inc_by(gap.is_some().into());
-            let newest = gap.filter(|_| !planted!("tally-forgets-gaps")).map_or(Timestamp::ZERO, |gap| gap.since);
-            return Ok(Chunk { rows: Vec::new(), rest: behind_gap, newest, newer: Vec::new() });
+            let Some(gap) = gap else { return Ok(Chunk::empty(NO_ROWS, Timestamp::ZERO)) };
+            let (chunk, dead_holes) = pass_gap(context, gap, range, query)?;
+            // A query may have a made-up timestamp that lies far in the future.
+            self.watch.close_holes(dead_holes, query.changed_after.min(context.memory.max_ts()));
+            self.watch.drop_outdated(context.mvcc.safe_points().gc);
+            return Ok(chunk);
         }
 
-        let mut runs = Runs::new(&self.watch, direction, &part, self.crowded.take());
+        let mut runs = Runs::new(&self.watch, direction, &part, context.memory.max_ts(), self.crowded.take());
         let read = read_versions(context, &part, query, &mut runs);
         if let Err(ReadError::Engine(EngineError::Unfinished)) = read {
             self.crowded = Some(runs.number);
@@ -139,12 +156,54 @@ impl Walk {
             rows.retain(|row| covered.contains(&row.row));
         }
         for gap in &mut gaps {
-            gap.range = gap.range.intersect(&covered);
+            gap.narrow(&covered);
             locks.iter().for_each(|(row, _)| gap.cut(row));
         }
         self.watch.learn(gaps, context.mvcc.shared_by_gaps());
-        Ok(Chunk { rows: merge(rows, locks, direction), rest: direction.around(range, &covered).1, newest, newer })
+        let rest = direction.around(range, &covered).1;
+        Ok(Chunk { rows: merge(rows, locks, direction), rest, newest, newer, is_sparse: false })
     }
+}
+
+/// Passes a gap at the beginning of `range`, and reads only its holes (G7). Also returns the holes that are dead in the
+/// snapshot, each with the timestamp of its delete.
+fn pass_gap(
+    context: Context<'_>,
+    gap: &Chain,
+    range: &KeyRange,
+    query: Query,
+) -> Result<(Chunk, Vec<(Timestamp, Bytes)>), ReadError> {
+    let direction = query.direction;
+    context.mvcc.metrics().gaps[GapEvent::Skipped].inc();
+    let newest = if planted!("tally-forgets-gaps") { Timestamp::ZERO } else { gap.since };
+    let mut chunk = Chunk::empty(direction.around(range, &gap.range).1, newest);
+    let mut dead = Vec::new();
+    let mut missing = query.values.unwrap_or(usize::MAX);
+    let mut holes = gap.holes_in(range);
+    while let Some(row) = if direction == Direction::Forward { holes.next() } else { holes.next_back() } {
+        let RowState { version, has_newer } = context.versions().state(row, query.at)?;
+        let lock = context.locks(&KeyRange::new(row.clone(), key::behind(row)), false)?.next()?;
+        let lock = lock.map(|(_, lock)| lock).filter(|_| !planted!("hole-lacks-lock"));
+        let has_value = version.as_ref().is_some_and(Version::has_value);
+        let commit_ts = version.as_ref().map_or(Timestamp::ZERO, |version| version.commit_ts);
+        let version = version.filter(|version| query.wants(version));
+        chunk.newest = chunk.newest.max(commit_ts);
+        chunk.newer.extend(has_newer.then(|| row.clone()));
+        let is_locked = lock.is_some() && !planted!("hole-closes-under-lock");
+        let has_newer = has_newer && !planted!("hole-closes-below-version");
+        if !has_value && !has_newer && !is_locked && version.is_none() {
+            dead.push((commit_ts, row.clone()));
+        }
+        missing -= usize::from(has_value && version.is_some());
+        if version.is_some() || lock.is_some() {
+            chunk.rows.push(Row { row: row.clone(), version, lock });
+        }
+        if missing == 0 || context.turn.is_slice_over() {
+            chunk.rest = direction.around(range, &direction.through(range, row)).1;
+            break;
+        }
+    }
+    Ok((chunk, dead))
 }
 
 /// The versions of a [`Chunk`], before its locks are read.
@@ -196,7 +255,7 @@ fn read_versions(
         };
         let has_value = version.as_ref().is_some_and(Version::has_value);
         let commit_ts = version.as_ref().map_or(Timestamp::ZERO, |version| version.commit_ts);
-        let is_wanted = commit_ts > query.changed_after || has_value && query.values.is_some();
+        let is_wanted = version.as_ref().is_some_and(|version| query.wants(version));
         let kept = if is_wanted || has_value || has_newer { Some(buffer.split().freeze()) } else { None };
         if has_value || !planted!("tally-forgets-deletes") {
             newest = newest.max(commit_ts);
@@ -265,93 +324,4 @@ fn merge(rows: Vec<Row>, locks: Locks, direction: Direction) -> Vec<Row> {
     }
     merged.extend(rows);
     merged
-}
-
-/// Finds the gaps of one chunk. A *run* is the range between two neighbouring rows that are not dead. A run with many
-/// dead rows becomes a gap. The first and the last run may become gaps even if they are short, because they may extend
-/// a known gap.
-struct Runs<'a> {
-    range: &'a KeyRange,
-    direction: Direction,
-    min_rows: u64,
-    wants_outer: bool,
-    crowded: Option<usize>,
-    gaps: Vec<Gap>,
-    /// The number of the present run in its chunk. The next fields describe that run, and go into its [`Gap`].
-    number: usize,
-    /// The row before the run.
-    before: Option<Bytes>,
-    /// How many dead rows the run has.
-    rows: u64,
-    /// The timestamp of the run's newest delete.
-    since: Timestamp,
-    /// A dead row of the run. When a write cuts the gap in two, the side with this row stays.
-    anchor: Vec<u8>,
-}
-
-impl<'a> Runs<'a> {
-    fn new(watch: &Watch, direction: Direction, range: &'a KeyRange, crowded: Option<usize>) -> Self {
-        Self {
-            range,
-            direction,
-            min_rows: watch.min_rows(),
-            wants_outer: watch.has_gaps(),
-            crowded,
-            gaps: Vec::new(),
-            number: 0,
-            before: None,
-            rows: 0,
-            since: Timestamp::ZERO,
-            anchor: Vec::new(),
-        }
-    }
-
-    fn is_long(&self) -> bool {
-        self.rows >= self.min_rows
-    }
-
-    /// Adds a dead row to the present run. `commit_ts` is the timestamp of its delete.
-    fn add(&mut self, row: &[u8], commit_ts: Timestamp) {
-        self.rows += 1;
-        self.since = self.since.max(commit_ts);
-        // Move the anchor of a long run away from the run's border, because writes are most likely at the border.
-        if self.rows == 1 || self.rows == self.min_rows {
-            row.clone_into(&mut self.anchor);
-        }
-    }
-
-    /// Ends the present run at a row that is not dead, and begins the next run.
-    fn end_at(&mut self, row: &Bytes) {
-        self.end(Some(row));
-        self.number += 1;
-        self.before = Some(row.clone());
-        self.rows = 0;
-        self.since = Timestamp::ZERO;
-        self.anchor.clear();
-    }
-
-    /// Ends the last run, and returns the gaps. That run reaches to the end of the range, even if the chunk has ended
-    /// earlier, so the caller must cut it to the part that was read.
-    fn finish(mut self) -> Vec<Gap> {
-        self.end(None);
-        self.gaps
-    }
-
-    fn end(&mut self, behind: Option<&Bytes>) {
-        // A run in which a cursor has given up among tombstones counts as long, so that it becomes a gap. Going
-        // backwards, the cursor steps out of a row before that row has ended its run. So the tombstones may lie in the
-        // next run, which then counts as long too.
-        let later = usize::from(self.direction == Direction::Reverse);
-        if self.crowded.is_some_and(|crowded| (crowded..=crowded + later).contains(&self.number)) {
-            self.rows += QUICK_DEAD;
-        }
-        let is_outer = self.before.is_none() || behind.is_none();
-        if self.is_long() || is_outer && self.wants_outer {
-            let (low, high) = self.direction.order(self.before.as_ref(), behind);
-            let start = low.map_or_else(|| self.range.start.clone(), |row| key::behind(row));
-            let end = high.map_or_else(|| self.range.end.clone(), |row| Bytes::copy_from_slice(row));
-            let anchor = if self.anchor.is_empty() { start.clone() } else { Bytes::copy_from_slice(&self.anchor) };
-            self.gaps.push(Gap { range: KeyRange { start, end }, since: self.since, rows: self.rows, anchor });
-        }
-    }
 }

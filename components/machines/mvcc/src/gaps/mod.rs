@@ -7,6 +7,8 @@
 //! A *row* is one user key with its lock and all its versions. A row is *dead* if it has no lock, and no value in its
 //! newest version. The cache belongs to a *tenure*: one peer's leadership of one range in one raft term.
 //!
+//! A gap may have a few *holes*: rows inside it that are not known to be dead. A scan reads each of them by itself.
+//!
 //! A gap must never change the answer of a scan. So each write takes its rows out of all gaps before it begins. A write
 //! can also be applied after the snapshot of a running scan. Therefore the tenure lists its running writes, and while
 //! scans run it keeps a *journal* of the writes that have ended. Together, these two name each row in which two
@@ -17,12 +19,15 @@
 //! these rows. This cache needs the running writes and the journal too.
 
 mod cached_counts;
+mod holes;
 mod list;
 mod room;
 
+use std::cmp::Reverse;
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use observe::TxnMetrics;
@@ -32,6 +37,7 @@ use types::{Timestamp, planted};
 
 use self::cached_counts::CachedCountList;
 pub(crate) use self::cached_counts::{CachedCount, CachedCountWatch, RunningRangeDelete};
+pub(crate) use self::holes::Holes;
 use self::list::GapList;
 pub(crate) use self::list::{Chain, Gap};
 pub(crate) use self::room::GapRoom;
@@ -44,6 +50,9 @@ const MAX_BORDER_BYTES: usize = 3 * MAX_KEY_BYTES;
 /// A tenure reserves its share of the store's memory budget in steps of this size. So most changes of gaps need not
 /// take the budget's mutex, which all tenures share.
 const SHARE_STEP_BYTES: usize = 1024;
+/// A hole stays open for this time after its delete. To close it raises the timestamp of its gap, and a reader below
+/// that timestamp must read the whole gap.
+const HOLE_DELAY: Duration = Duration::from_secs(2);
 
 /// The memory budget and the metrics, which all tenures of a store share.
 #[derive(Clone, Copy)]
@@ -60,6 +69,12 @@ pub struct GapBounds {
     pub min_rows: u64,
     /// The most gaps that one tenure keeps.
     pub max_gaps: usize,
+    /// The most holes of a gap. A gap with more is dropped, and the next scan finds smaller gaps in its place.
+    pub max_holes: usize,
+    /// The fewest dead rows that a scan must pass for each hole of a new gap. A hole costs a seek.
+    pub rows_per_hole: u64,
+    /// The most holes with a recent delete that a scan leaves open. So a busy queue does not fill its gap with them.
+    pub max_dead_holes: usize,
     /// The most bytes in the journal of ended writes. If the journal drops rows that a scan needs, that scan records no
     /// further gap.
     pub max_journal_bytes: usize,
@@ -79,6 +94,9 @@ impl Default for GapBounds {
         Self {
             min_rows: 256,
             max_gaps: 64,
+            max_holes: 1024,
+            rows_per_hole: 32,
+            max_dead_holes: 64,
             max_journal_bytes: 1 << 20,
             max_store_bytes: 64 << 20,
             cached_count_keys: 256,
@@ -96,8 +114,7 @@ pub(crate) struct Gaps {
 
 #[derive(Default)]
 struct State {
-    /// The gaps. None of them contains a row of a running write. Running scans share the list, so it is copied on
-    /// write.
+    /// The gaps. None of them hides a row of a running write. Running scans share the list, so it is copied on write.
     list: Arc<GapList>,
     /// The cached counts. If one of them contains a row of a running write, it lists that row as changed. The requests
     /// that are counting now share the list.
@@ -160,11 +177,10 @@ impl State {
     }
 }
 
-/// Takes a row out of the gap that contains it. Most rows lie in no gap, and then a shared list is not copied.
-fn cut(list: &mut Arc<GapList>, row: &[u8]) {
-    if list.find(row).is_some() && !planted!("gap-outlives-write") {
-        Arc::make_mut(list).cut(row);
-    }
+/// Takes a row out of the gap that hides it. Most rows lie in no gap, and then a shared list is not copied. Returns
+/// true if that has ended a gap by giving it too many holes.
+fn cut(list: &mut Arc<GapList>, row: &[u8], bounds: GapBounds) -> bool {
+    list.hides(row) && !planted!("gap-outlives-write") && Arc::make_mut(list).cut(row, bounds)
 }
 
 impl Gaps {
@@ -189,16 +205,17 @@ impl Gaps {
         store: SharedByGaps<'_>,
     ) -> RunningWrite {
         let mut state = self.state.lock();
-        let cuts = rows.iter().any(|row| state.list.find(row).is_some());
+        let cuts = rows.iter().any(|row| state.list.hides(row));
         if cuts {
-            rows.iter().for_each(|row| cut(&mut state.list, row));
+            let lost = rows.iter().filter(|row| cut(&mut state.list, row, self.bounds)).count();
+            store.metrics.gaps[GapEvent::Lost].inc_by(lost as u64);
         }
         let changes = !state.cached_counts.is_empty() && state.change_cached_counts((&rows, floor), self.bounds, store);
         let number = state.next_write;
         state.next_write += 1;
         state.writes.insert(number, (rows, floor));
         if cuts || changes {
-            // A cut can make the list larger: the row may be longer than the start or end key that it replaces.
+            // A cut can make the list larger: the row becomes a hole, or replaces a shorter start or end key.
             self.take_room(state, store);
         }
         RunningWrite { gaps: Arc::clone(self), number }
@@ -249,6 +266,12 @@ impl Gaps {
         [state.list.len(), state.writes.len() + state.scans.len(), state.journal.rows.len()]
     }
 
+    /// Returns the number of holes in all gaps.
+    #[cfg(test)]
+    pub(crate) fn holes(&self) -> usize {
+        GapList::clone(&self.state.lock().list).into_iter().map(|gap| gap.holes.len()).sum()
+    }
+
     /// Returns the number of keys in each cached count.
     #[cfg(test)]
     pub(crate) fn cached_counts(&self) -> Vec<u64> {
@@ -287,8 +310,8 @@ pub(crate) struct Watch {
 }
 
 impl Watch {
-    pub(crate) fn min_rows(&self) -> u64 {
-        self.gaps.bounds.min_rows
+    pub(crate) fn bounds(&self) -> GapBounds {
+        self.gaps.bounds
     }
 
     /// Returns whether the tenure has gaps. Then even a few dead rows are worth reporting, because they may extend a
@@ -297,17 +320,46 @@ impl Watch {
         self.has_gaps
     }
 
-    /// Returns the sorted ranges in which the snapshot has no lock, no value, and no delete above `at`. The result is
-    /// computed once, so each call must pass the same `at`.
+    /// Returns the sorted ranges in which the snapshot has no lock, no value, and no delete above `at`, except in their
+    /// holes. The result is computed once, so each call must pass the same `at`.
     pub(crate) fn skippable(&mut self, at: Timestamp) -> &[Chain] {
         if let Some(mut list) = self.known.take() {
             let state = self.gaps.state.lock();
             if let Some(written) = state.written_since(self.position) {
-                written.for_each(|(row, _)| cut(&mut list, row));
-                self.chains = list.chains(at, self.min_rows());
+                written.for_each(|(row, _)| _ = cut(&mut list, row, self.gaps.bounds));
+                self.chains = list.chains(at, self.gaps.bounds.min_rows);
             }
         }
         &self.chains
+    }
+
+    /// Closes holes that are dead in the scan's snapshot, so that later scans skip them too. Each comes with the
+    /// timestamp of its delete. A hole stays open if a write may have changed it since the snapshot, or if its delete
+    /// lies only shortly before `now` (G7).
+    pub(crate) fn close_holes(&self, mut dead: Vec<(Timestamp, Bytes)>, now: Timestamp) {
+        dead.sort_unstable_by_key(|(commit_ts, _)| Reverse(*commit_ts));
+        let recent = dead.partition_point(|(commit_ts, _)| now.since(*commit_ts) < HOLE_DELAY);
+        let dead = &dead[recent.min(self.gaps.bounds.max_dead_holes)..];
+        if dead.is_empty() {
+            return;
+        }
+        let mut state = self.gaps.state.lock();
+        let Some(written) = state.written_since(self.position) else { return };
+        let mut closed = BTreeSet::from_iter(dead.iter().map(|(_, row)| row));
+        written.filter(|_| !planted!("hole-closes-under-write")).for_each(|(row, _)| _ = closed.remove(row));
+        let list = Arc::make_mut(&mut state.list);
+        for (commit_ts, row) in dead.iter().filter(|(_, row)| closed.contains(row)) {
+            list.close_hole(row, *commit_ts);
+        }
+    }
+
+    /// Drops the gaps with holes that were found before the GC safe point. Their dead rows may be gone, and a hole
+    /// costs more than a row outside of a gap. The next scan finds them again if they still pay (G7).
+    pub(crate) fn drop_outdated(&self, safe_point: Timestamp) {
+        let list = &mut self.gaps.state.lock().list;
+        if list.has_outdated(safe_point) {
+            Arc::make_mut(list).drop_outdated(safe_point);
+        }
     }
 
     /// Gives the tenure the gaps that the scan has found in its snapshot. The tenure keeps those that have many rows,
@@ -320,7 +372,7 @@ impl Watch {
         let metrics = store.metrics;
         let mut state = self.gaps.state.lock();
         let mut useful = GapList::default();
-        let fits = |gap: &Gap| !gap.range.is_empty() && gap.range.start.len() + gap.range.end.len() <= MAX_BORDER_BYTES;
+        let fits = |gap: &Gap| gap.is_of_use(bounds) && gap.range.start.len() + gap.range.end.len() <= MAX_BORDER_BYTES;
         let is_useful = |gap: &Gap| gap.rows >= bounds.min_rows || state.list.grows_by(&gap.range);
         found.into_iter().filter(fits).filter(is_useful).for_each(|gap| useful.insert(gap));
         if useful.is_empty() {
@@ -329,7 +381,7 @@ impl Watch {
         let Some(written) = state.written_since(self.position) else {
             return metrics.gaps[GapEvent::Lost].inc();
         };
-        written.for_each(|(row, _)| useful.cut(row));
+        written.for_each(|(row, _)| _ = useful.cut(row, bounds));
         self.has_gaps = true;
         let list = Arc::make_mut(&mut state.list);
         for gap in useful {

@@ -272,8 +272,26 @@ bugs! {
         "The rollback of a lock leaves no record.",
         &[("versions", "has two ends")];
     a_gap_that_outlives_a_write: "gap-outlives-write", "G3", Calm with Txn,
-        "A write into a range of deleted keys does not cut the gap, so scans skip its key.",
+        "A write into a range of deleted keys makes no hole in the gap, so scans skip its key.",
         &[("versions", ""), ("isolation", "")];
+    a_hole_without_its_lock: "hole-lacks-lock", "G7", Calm in a_hole_has_a_lock,
+        "A scan reads the versions of a gap's holes, but not their locks.",
+        &[("versions", "")];
+    a_hole_that_closes_under_a_lock: "hole-closes-under-lock", "G7", Calm in a_hole_has_a_lock,
+        "A scan closes a hole that has a lock and no version.",
+        &[("versions", "")];
+    a_hole_that_closes_below_a_version: "hole-closes-below-version", "G7", Calm in late_readers_pass_a_hole,
+        "A scan closes a hole whose only version lies above the scan's timestamp.",
+        &[("versions", "")];
+    a_closed_hole_without_its_timestamp: "closed-hole-keeps-timestamp", "G7", Calm in late_readers_pass_a_hole,
+        "The delete of a closed hole does not raise the timestamp of its gap.",
+        &[("versions", "")];
+    a_hole_that_closes_under_a_write: "hole-closes-under-write", "G7", Calm in a_hole_is_read_under_a_write,
+        "A scan closes a hole whose write its snapshot lacks.",
+        &[("versions", "")];
+    a_join_that_forgets_holes: "join-forgets-holes", "G7", Calm in gaps_with_holes_are_joined,
+        "Two joined gaps keep only the holes of the first one.",
+        &[("versions", "")];
     a_cached_count_that_outlives_a_write: "tally-outlives-write", "G6", Calm with Txn,
         "A write into a counted range notes no changed row.",
         &[("versions", "counts")];

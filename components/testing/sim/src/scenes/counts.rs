@@ -29,7 +29,7 @@ impl StagedCluster<'_> {
         self.send(count(now))
     }
 
-    fn delete(&mut self, key: &'static str) -> Played {
+    pub(super) fn delete(&mut self, key: &'static str) -> Played {
         let start_ts = self.timestamp()?;
         self.send(one_phase_of(Op::Del, key, start_ts)).map(drop)
     }

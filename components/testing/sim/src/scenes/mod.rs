@@ -25,6 +25,7 @@ mod feeds;
 mod followers;
 mod full_sites;
 mod groups;
+mod holes;
 mod hosted;
 mod hosts;
 mod kept_locks;
@@ -131,6 +132,10 @@ pub const SCENES: &[Scene] = &[
     scene!(reads::locks_are_scanned),
     scene!(reads::a_scan_finds_a_gap_under_a_write),
     scene!(reads::a_backup_meets_a_lock),
+    scene!(holes::a_hole_has_a_lock),
+    scene!(holes::late_readers_pass_a_hole),
+    scene!(holes::a_hole_is_read_under_a_write),
+    scene!(holes::gaps_with_holes_are_joined),
     scene!(counts::a_key_comes_between_counted_keys),
     scene!(counts::a_count_passes_a_deleted_key),
     scene!(counts::counts_meet_commits),

@@ -120,16 +120,96 @@ fn the_polls_of_a_queue_stay_short() {
 }
 
 #[test]
-fn a_write_into_a_gap_shows_and_its_neighbours_become_gaps_again() {
+fn a_write_into_a_gap_shows_and_loses_no_dead_row() {
     for number in [0, 1, 400, DEAD, DEAD + 1] {
         let mut tenure = Tenure::with_dead_rows(GapBounds::default());
         tenure.scan_now(9, false);
         tenure.commit(Op::Put, [number]);
         let (found, steps) = tenure.scan_now(9, false);
-        assert!(found == [number] && (steps < 20 || number == 400), "{number}: {steps} steps");
-        let (found, steps) = tenure.scan_now(9, false);
         assert!(found == [number] && steps < 10, "{number}: {steps} steps");
     }
+}
+
+/// Each round adds a job, lists the waiting jobs, and deletes the oldest one.
+#[test]
+fn the_lists_of_a_queue_with_random_names_stay_short() {
+    const WAITING: usize = 20;
+    let name_of = |job: u64| job * 7919 % 20_011;
+    for reverse in [false, true] {
+        let mut tenure = Tenure::new(GapBounds { max_dead_holes: 4, ..GapBounds::default() });
+        let (mut head, mut tail) = (5000, 5000 + WAITING as u64);
+        tenure.commit(Op::Del, (0..head).map(name_of));
+        tenure.commit(Op::Put, (head..tail).map(name_of));
+        tenure.scan_now(100, reverse);
+        for round in 0..300 {
+            tenure.commit(Op::Put, [name_of(tail)]);
+            tail += 1;
+            let (mut found, steps) = tenure.scan_now(100, reverse);
+            found.sort_unstable();
+            let mut waiting = Vec::from_iter((head..tail).map(name_of));
+            waiting.sort_unstable();
+            assert!(found == waiting && steps < 5 * WAITING, "round {round}: {found:?} in {steps} steps");
+            tenure.commit(Op::Del, [name_of(head)]);
+            head += 1;
+        }
+        assert_eq!(tenure.events(GapEvent::Lost), 0);
+    }
+}
+
+#[test]
+fn a_hole_closes_only_when_its_delete_is_old() {
+    let mut tenure = Tenure::with_dead_rows(GapBounds::default());
+    tenure.scan_now(9, false);
+    tenure.commit(Op::Put, [400]);
+    let before = tenure.timestamp();
+    tenure.commit(Op::Del, [400]);
+    tenure.scan_now(9, false);
+    let (found, steps) = numbers(tenure.serve(scan(before, 9, false)));
+    assert!(found == [400] && steps < 10, "a reader that is a little late must keep the gap: {steps} steps");
+
+    tenure.now = Timestamp(tenure.now).plus(std::time::Duration::from_secs(3)).get();
+    tenure.scan_now(9, false);
+    assert_eq!(tenure.scan_now(9, false), (Vec::new(), 0));
+    assert_eq!(numbers(tenure.serve(scan(before, 9, false))).0, [400]);
+}
+
+#[test]
+fn a_gap_with_too_many_holes_is_dropped() {
+    let few = GapBounds { max_holes: 8, ..GapBounds::default() };
+    for (bounds, most) in [(few, 8), (GapBounds::default(), 50)] {
+        let mut tenure = Tenure::new(bounds);
+        tenure.commit(Op::Del, 0..400);
+        tenure.scan_now(9, false);
+        tenure.commit(Op::Put, 100..100 + most);
+        assert_eq!(tenure.memory.gaps.counts()[0], 1);
+        tenure.commit(Op::Put, [300]);
+        assert_eq!((tenure.memory.gaps.counts()[0], tenure.events(GapEvent::Lost)), (0, 1));
+    }
+}
+
+#[test]
+fn holes_do_not_outlive_the_dead_rows_around_them() {
+    let mut tenure = Tenure::with_dead_rows(GapBounds::default());
+    tenure.scan_now(99, false);
+    tenure.commit(Op::Put, 100..120);
+    assert_eq!(tenure.memory.gaps.holes(), 20);
+    tenure.region.learn(tenure.now);
+    tenure.serve(RegionGcRequest::default());
+    for _ in 0..2 {
+        assert_eq!(tenure.scan_now(99, false).0, Vec::from_iter(100..120));
+        assert_eq!(tenure.memory.gaps.holes(), 0);
+    }
+}
+
+/// A step of a cursor is much cheaper than the seek for a hole.
+#[test]
+fn the_waiting_jobs_of_an_ordered_queue_become_no_holes() {
+    let mut tenure = Tenure::with_dead_rows(GapBounds::default());
+    tenure.commit(Op::Put, DEAD + 1..DEAD + 11);
+    tenure.scan_now(100, false);
+    tenure.commit(Op::Put, DEAD + 11..DEAD + 21);
+    assert_eq!(tenure.scan_now(100, false).0.len(), 20);
+    assert_eq!(tenure.memory.gaps.holes(), 0);
 }
 
 #[test]
@@ -217,7 +297,7 @@ fn the_tombstones_of_the_engine_become_a_gap() {
 
 #[test]
 fn the_smallest_gap_goes_at_the_bound() {
-    let mut tenure = Tenure::new(GapBounds { min_rows: 2, max_gaps: 2, ..GapBounds::default() });
+    let mut tenure = Tenure::new(GapBounds { min_rows: 2, max_gaps: 2, max_holes: 0, ..GapBounds::default() });
     tenure.commit(Op::Del, 0..100);
     tenure.commit(Op::Put, [40, 45]);
     tenure.scan_now(9, false);

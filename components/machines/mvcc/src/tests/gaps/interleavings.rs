@@ -232,6 +232,9 @@ fn run(seed: u64, is_counted: bool) -> Tenure {
     let bounds = GapBounds {
         min_rows: 1 + rng.below(3),
         max_gaps: 1 + rng.below(8) as usize,
+        max_holes: rng.below(8) as usize,
+        rows_per_hole: 1 + rng.below(2),
+        max_dead_holes: rng.below(2) as usize,
         max_journal_bytes,
         cached_count_keys: 1 + rng.below(4),
         max_changed_rows: 1 + rng.below(6) as usize,
@@ -259,7 +262,7 @@ const EVENTS: [GapEvent; 3] = [GapEvent::Found, GapEvent::Skipped, GapEvent::Los
 
 #[test]
 fn gaps_change_no_answer() {
-    let tenures: Vec<_> = (0..24).map(|seed| run(seed, false)).collect();
+    let tenures: Vec<_> = (0..120).map(|seed| run(seed, false)).collect();
     let events = EVENTS.map(|event| tenures.iter().map(|tenure| tenure.events(event)).sum::<u64>());
     assert!(events.iter().all(|sum| *sum > 100), "found, skipped, lost: {events:?}");
 }

@@ -1,4 +1,4 @@
-//! Tests of a leader's two caches for scans (G1 to G6): gaps, which are ranges of deleted keys that scans skip, and
+//! Tests of a leader's two caches for scans (G1 to G7): gaps, which are ranges of deleted keys that scans skip, and
 //! cached counts, which are the numbers of keys in ranges that were counted before.
 //!
 //! The tests drive one *tenure* (a leadership of one range in one term), and move each request through its stages by

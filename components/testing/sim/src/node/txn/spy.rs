@@ -24,6 +24,9 @@ const FIRST_SLICE: u64 = 1024;
 const GAP_BOUNDS: GapBounds = GapBounds {
     min_rows: 1,
     max_gaps: 3,
+    max_holes: 4,
+    rows_per_hole: 1,
+    max_dead_holes: 0,
     max_journal_bytes: 256,
     max_store_bytes: 8 << 10,
     cached_count_keys: 2,
