@@ -48,6 +48,10 @@ pub(crate) const CROWDED_LEVEL0_FILES: u64 = 12;
 /// Share of a memtable that its filter takes: about ten bits for an entry of 60 bytes.
 const MEMTABLE_FILTER_SHARE: f64 = 0.02;
 
+/// When a compaction has deleted a file, its blocks leave the cache. RocksDB looks them up in the order of the file, and
+/// gives up when it finds too few. With this value it goes on while the cache has about one block in twenty.
+const UNCACHE_AGGRESSIVENESS: u32 = 300;
+
 /// Stands in each file. A reader with another name for its prefixes does not use the file's filter for seeks.
 const ROW_PREFIX_NAME: &str = "raftyard.without-last-9";
 
@@ -154,6 +158,7 @@ fn family(base: Options, filters: Filters, config: &StateEngineConfig, cache: &C
     table.set_block_restart_interval(RESTART_INTERVAL);
     let bounded = options::with(base, &format!("memtable_max_range_deletions={MEMTABLE_RANGE_DELETIONS}"));
     let bounded = options::with(bounded, &format!("memtable_op_scan_flush_trigger={MEMTABLE_DEAD_ENTRIES}"));
+    let bounded = options::with(bounded, &format!("uncache_aggressiveness={UNCACHE_AGGRESSIVENESS}"));
     let mut options = options::column_family(bounded, config.memtable_bytes, &table);
     options.set_disable_auto_compactions(config.holds_compactions);
     options.set_level_zero_slowdown_writes_trigger(pace::SLOWDOWN_FILES);
@@ -318,6 +323,24 @@ mod tests {
             let histograms = [Histogram::DbGet, Histogram::BytesPerRead];
             assert_eq!(histograms.map(|of| engine.options.get_histogram_data(of).count()), [0, 0], "reads only count");
         }
+    }
+
+    #[test]
+    fn the_blocks_of_deleted_files_leave_the_cache() {
+        const BYTES: u64 = 4_000_000;
+        let directory = tempfile::tempdir().unwrap();
+        let engine = open(directory.path());
+        for _ in 0..5 {
+            let mut batch = StateBatch::default();
+            (0..400).for_each(|number| batch.put(ColumnFamily::Default, noise(number, 8), noise(number, 10_000)));
+            engine.write(&batch).unwrap();
+            engine.compact(&KeyRange::all());
+            for number in 0..400 {
+                engine.get(ColumnFamily::Default.into(), &noise(number, 8)).unwrap().unwrap();
+            }
+        }
+        let cached = engine.statistics().cache_bytes;
+        assert!((BYTES..2 * BYTES).contains(&cached), "{cached}");
     }
 
     #[test]
