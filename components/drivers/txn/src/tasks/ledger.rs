@@ -10,7 +10,7 @@
 //! these keys get a pass at each new safe point or history point that may free some of them.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use layer::{Led, Space};
@@ -27,6 +27,9 @@ const KEYS_PER_LIFE: f64 = 7000.0;
 const FAILURES_TOLD: u32 = 2;
 /// An account is dropped when the store has not led its region for this number of life times.
 const LIVES_REMEMBERED: u32 = 16;
+/// The most counts of writes that an account keeps until they are ripe. They are spread over two life times, which is
+/// the usual age of the GC safe point before it moves.
+const MAX_MARKS: u32 = 16;
 
 /// The accounts of the regions that the store leads, or has led lately.
 pub struct Ledger {
@@ -72,9 +75,9 @@ struct Account {
     own_writes: u64,
     /// The count of all writes so far.
     latest: Mark,
-    /// The count that becomes ripe next. It stays fixed while more writes come. With `latest` alone, the writes of a
-    /// busy region would never be ripe.
-    next: Mark,
+    /// Earlier counts that are not ripe yet, the oldest first. With `latest` alone, the writes of a busy region would
+    /// never be ripe.
+    marks: VecDeque<Mark>,
     /// The count of the writes that are ripe.
     ripe_writes: u64,
     /// The count of the writes that were ripe at the last complete GC pass.
@@ -106,6 +109,7 @@ impl Ledger {
                 (account.latest, account.own_writes) = (Mark { writes: account.latest.writes + 1, at: now }, 0);
             }
             account.note(led, now);
+            account.keep_mark(self.life_time.saturating_mul(2) / MAX_MARKS);
         }
     }
 
@@ -153,8 +157,11 @@ impl Ledger {
             } else {
                 None
             };
+            // A split may have given a new region garbage that is ripe already. That is a guess, so the pass comes last.
+            let is_early = range.is_none() && account.tried_at.is_none() && points.gc != Timestamp::ZERO;
+            let range = if is_early { Some(account.led.region.range.clone()) } else { range };
             let is_urgent = is_urgent && pays;
-            let order = (!is_urgent || has_failed, account.tried_at, Reverse(region));
+            let order = (is_early, !is_urgent || has_failed, account.tried_at, Reverse(region));
             due.extend(range.map(|range| (order, Due { region, range, points, is_urgent })));
         }
         due.sort_by_key(|(order, _)| *order);
@@ -173,7 +180,9 @@ impl Ledger {
             account.last_pass = Some(Pass { range: due.range.clone(), points: due.points, has_history });
             if due.range == account.led.region.range {
                 (account.history, account.freed_bytes) = (history.clone(), 0);
-                (account.collected_writes, account.collected_at) = (account.ripe_writes, account.tried_at);
+                account.collected_writes = account.ripe_writes;
+                // The early pass of a new account begins no rest, because the writes before the account are not ripe.
+                account.collected_at = account.tried_at.filter(|_| account.ripe_writes > 0);
             }
         }
         let failures = account.failures.as_ref().map_or(0, |(count, _)| *count);
@@ -212,7 +221,7 @@ impl Account {
             seen_at: now,
             own_writes: 0,
             latest: mark,
-            next: mark,
+            marks: VecDeque::new(),
             ripe_writes: 0,
             collected_writes: 0,
             collected_at: None,
@@ -250,13 +259,21 @@ impl Account {
         (self.led, self.seen_at) = (led, now);
     }
 
+    /// Keeps the present count until it is ripe, if it lies at least `spacing` behind the last one that is kept.
+    fn keep_mark(&mut self, spacing: Duration) {
+        let is_apart = self.marks.back().is_none_or(|last| self.latest.at.since(last.at) >= spacing);
+        if is_apart && self.latest.writes > self.ripe_writes && self.marks.len() < MAX_MARKS as usize {
+            self.marks.push_back(self.latest);
+        }
+    }
+
     /// Returns whether the region has writes or history that no pass over all its keys has dealt with.
     fn may_have_garbage(&self) -> bool {
         self.latest.writes > self.collected_writes || self.freed_bytes > 0
     }
 
     /// Returns whether a pass over a part of the region may delete more at these points than the last pass did. The
-    /// counts of ripe writes cannot tell: beside steady writes, they rise only at every second safe point.
+    /// counts of ripe writes cannot tell, because an account keeps only some of them.
     fn has_news_in(&self, part: &KeyRange, points: SafePoints) -> bool {
         let Some(last) = self.last_pass.as_ref().filter(|last| last.range.encloses(part)) else {
             return points.gc != Timestamp::ZERO;
@@ -266,11 +283,9 @@ impl Account {
     }
 
     fn ripen(&mut self, safe_point: Timestamp) {
-        for mark in [self.next, self.latest] {
-            if mark.at <= safe_point {
-                (self.ripe_writes, self.next) = (mark.writes, self.latest);
-            }
-        }
+        let ripe = self.marks.iter().chain([&self.latest]).take_while(|mark| mark.at <= safe_point);
+        self.ripe_writes = ripe.last().map_or(self.ripe_writes, |mark| mark.writes);
+        self.marks.retain(|mark| mark.at > safe_point);
     }
 }
 
@@ -308,7 +323,7 @@ mod tests {
     }
 
     impl Rounds {
-        /// The region has had its first GC pass.
+        /// The region has had its early GC pass, and the one for the writes before its account.
         fn new() -> Self {
             let mut rounds = Self {
                 ledger: Ledger::new(LIFE),
@@ -320,7 +335,7 @@ mod tests {
                 scarce_part: None,
                 history: None,
             };
-            assert_eq!(rounds.until_due(0), Some((2, false)));
+            assert_eq!([rounds.until_due(0), rounds.until_due(0)], [Some((1, false)); 2]);
             rounds
         }
 
@@ -356,6 +371,28 @@ mod tests {
         assert_eq!(Rounds::new().until_due(0), None);
         assert_eq!(Rounds::new().until_due(1), Some((143, false)));
         assert_eq!(Rounds::new().until_due(KEYS / 8), Some((3, true)));
+    }
+
+    /// The store looks ten times in a life time. The safe point moves at each tenth look, to a life time ago.
+    #[test]
+    fn a_busy_region_gets_a_pass_at_each_safe_point() {
+        let mut ledger = Ledger::new(LIFE);
+        let region = Arc::new(RegionDescriptor { id: RegionId(1), ..RegionDescriptor::default() });
+        let mut safe_point = Timestamp::ZERO;
+        let mut passes = Vec::new();
+        for look in 1..=60 {
+            let now = Timestamp(1).plus(LIFE / 10 * look);
+            if look % 10 == 0 && look > 10 {
+                safe_point = now.minus(LIFE + Duration::from_secs(1));
+            }
+            let written_keys = u64::from(look) * KEYS;
+            ledger.note(vec![Led { region: Arc::clone(&region), term: Term(6), keys: KEYS, written_keys }], now);
+            for due in ledger.due(now, points(safe_point), |_| Space::default(), |_| None) {
+                ledger.note_gc(&due, 0, Ok(Some(HistorySize::default())));
+                passes.push(look);
+            }
+        }
+        assert_eq!(passes, [20, 30, 40, 50, 60]);
     }
 
     #[test]
