@@ -57,6 +57,23 @@ fn old_revisions_outlast_a_restart_until_a_compact_or_the_bound() {
 }
 
 #[test]
+fn old_revisions_end_at_their_age_without_a_compact() {
+    run(async {
+        let shape = ClusterShape::default().setting("GC__LIFE_TIME", "2s").setting("ETCD__HISTORY_TIME", "6s");
+        let fronts = Fronts::single(shape).await;
+        let port = fronts.at(0);
+        let first = port.put("key", "old").await;
+        port.put("key", "new").await;
+        until("the first revision is compacted", async || {
+            let answer = port.call("kv/range", with(key("key"), "revision", first)).await;
+            if answer["code"] == 11 { Ok(()) } else { Err(answer.to_string()) }
+        })
+        .await;
+        assert_eq!(served(&port, "kv/range", key("key")).await["kvs"][0]["value"], base64("new"));
+    });
+}
+
+#[test]
 fn watchers_that_resume_together_share_their_reads_and_wait_for_no_slow_one() {
     const WATCHERS: usize = 100;
     run(async {

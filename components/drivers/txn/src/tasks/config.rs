@@ -15,11 +15,13 @@ pub struct GcConfig {
     /// The most bytes of old versions that are kept beyond the GC safe point for etcd's clients, which may read any
     /// revision since their last compaction. The bound is for all regions that the store leads together (E15).
     pub history_bytes: u64,
+    /// The age from which these versions go even without a compaction. By default they have no such age.
+    pub history_time: Option<Duration>,
 }
 
 impl Default for GcConfig {
     fn default() -> Self {
-        Self { life_time: Duration::from_secs(600), walks: true, history_bytes: 128 << 20 }
+        Self { life_time: Duration::from_secs(600), walks: true, history_bytes: 128 << 20, history_time: None }
     }
 }
 

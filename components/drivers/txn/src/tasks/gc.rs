@@ -3,7 +3,7 @@
 //!
 //! The keys of the etcd port keep their versions back to the *history point*, which follows etcd's compaction, and may
 //! lie below the GC safe point. The versions that only this point keeps are the *history*. This task also bounds their
-//! size.
+//! size and their age.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,9 +60,12 @@ pub async fn run(cluster: ClusterSession, mvcc: Mvcc, config: GcConfig, reports:
             }
         }
         reports.report(Task::Gc, ledger.last_error(now));
-        if bound_history(&cluster, &mvcc, &ledger.history(now), config.history_bytes, &reports).await {
+        let history = ledger.history(now);
+        if bound_history(&cluster, &mvcc, &history, config.history_bytes, &reports).await {
             // The cut has made garbage, and a short disk needs that space now.
             next_round = host.now();
+        } else if let Some(age) = config.history_time {
+            expire_history(&cluster, &history, now.minus(age).min(points.gc)).await;
         }
     }
 }
@@ -100,6 +103,13 @@ async fn bound_history(
         mvcc.learn(later);
     }
     mvcc.safe_points().oldest_kept() > points.oldest_kept()
+}
+
+/// Advances the history point to `point`, if that frees some of the history (E15).
+async fn expire_history(cluster: &ClusterSession, history: &HistorySize, point: Timestamp) {
+    if history.parts().next().is_some_and(|oldest| oldest.until_ts <= point.get()) {
+        let _the_next_round_repeats_it = cluster.oracle().advance_history(point).await;
+    }
 }
 
 /// Returns all regions that the store leads.

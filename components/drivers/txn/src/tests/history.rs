@@ -13,7 +13,7 @@ const VALUE_BYTES: usize = 1000;
 
 /// Returns a world whose limit for the history is the size of 100 values.
 fn world() -> World {
-    let config = GcConfig { life_time: SECOND, walks: true, history_bytes: 100 * VALUE_BYTES as u64 };
+    let config = GcConfig { life_time: SECOND, history_bytes: 100 * VALUE_BYTES as u64, ..GcConfig::default() };
     let mut world = World::with(&["etcd/k/m"], config);
     advance(&mut world, Timestamp::ZERO);
     world
@@ -82,6 +82,23 @@ fn above_the_bound_of_a_store_the_older_half_goes() {
     assert!((25..35).contains(&readable), "{readable}");
     // Each version is two stored keys: its commit record and its long value.
     assert!(world.mvcc.metrics().swept_keys.get() as usize >= 4 * (moments.len() - readable - 1));
+}
+
+#[test]
+fn old_versions_go_at_their_age_without_a_compaction() {
+    for history_time in [None, Some(20 * SECOND)] {
+        let mut world = World::with(&[], GcConfig { life_time: SECOND, history_time, ..GcConfig::default() });
+        advance(&mut world, Timestamp::ZERO);
+        world.put(&[KEPT], "1");
+        let old = now(&mut world);
+        world.put(&[KEPT], "2");
+        world.pass(18 * SECOND);
+        assert_eq!(get(&mut world, KEPT, old), Ok(Some("1".into())));
+        world.pass(6 * SECOND);
+        assert_eq!(get(&mut world, KEPT, old).is_err(), history_time.is_some());
+        let metrics = world.mvcc.metrics();
+        assert_eq!((metrics.swept_keys.get(), metrics.history_cuts.get()), (history_time.is_some().into(), 0));
+    }
 }
 
 #[test]

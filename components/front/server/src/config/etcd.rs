@@ -1,5 +1,7 @@
 //! The section `[etcd]`.
 
+use std::time::Duration;
+
 use super::error::{at_least, between};
 use super::section::section;
 use super::{Api, ConfigError, ServerConfig, StorageConfig, address};
@@ -28,6 +30,9 @@ section! {
         max_leases: usize = txn::MAX_LEASES;
         /// The most old versions that wait for a Compact, in all regions that this store leads.
         history_bytes: u64 = txn::GcConfig::default().history_bytes;
+        /// The age from which these versions go without a Compact. Zero for never.
+        #[serde(rename = "history-time")]
+        history_time_ms: u64 = 0;
         /// Whether `serializable` reads use this server's replica, and may be 100 ms old.
         local_reads: bool = false;
         /// The version of etcd that the port names.
@@ -46,6 +51,12 @@ impl EtcdConfig {
         address::advertised_status(&self.addr, &self.advertise_addr, server.advertised())
     }
 
+    /// Returns the settings of GC that bound the history. The others have their defaults.
+    pub(crate) fn history_bounds(&self) -> txn::GcConfig {
+        let history_time = (self.history_time_ms > 0).then(|| Duration::from_millis(self.history_time_ms));
+        txn::GcConfig { history_bytes: self.history_bytes, history_time, ..Default::default() }
+    }
+
     pub(super) fn validate(&self, server: &ServerConfig, storage: &StorageConfig) -> Result<(), ConfigError> {
         ConfigError::all([
             self.validate_port(server, storage),
@@ -53,8 +64,19 @@ impl EtcdConfig {
             between("etcd.max-txn-ops", self.max_txn_ops, 1, MAX_TXN_OPS),
             at_least("etcd.max-watchers", self.max_watchers, 1),
             between("etcd.max-leases", self.max_leases, 1, txn::MAX_LEASES),
+            self.validate_history_time(),
             self.validate_version(),
         ])
+    }
+
+    /// A number without a unit counts milliseconds. In etcd's setting for the same purpose it counts hours.
+    fn validate_history_time(&self) -> Result<(), ConfigError> {
+        if self.history_time_ms == 0 || self.history_time_ms >= 1000 {
+            return Ok(());
+        }
+        let problem =
+            format!("is {} ms, must be 0 or at least 1s; write it with a unit, such as \"1h\"", self.history_time_ms);
+        Err(ConfigError::value("etcd.history-time", problem))
     }
 
     fn validate_version(&self) -> Result<(), ConfigError> {

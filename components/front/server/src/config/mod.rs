@@ -275,6 +275,7 @@ mod tests {
             ("[etcd]\naddr = '127.0.0.1:20160'", "etcd.addr"),
             ("[etcd]\naddr = 'a:1'\n[storage]\napi = 'raw'", "etcd.addr"),
             ("[etcd]\nmax-request-bytes = '8MiB'", "etcd.max-request-bytes"),
+            ("[etcd]\nhistory-time = 8", "etcd.history-time"),
             ("[gc]\nlife-time = '999ms'", "gc.life-time"),
             ("[gc]\nlife-time = '9000h'", "gc.life-time"),
             ("[raftstore]\nmax-unwritten-bytes = 0", "raftstore.max-unwritten-bytes"),

@@ -366,7 +366,7 @@ async fn start(
             lock_bounds,
             data_dir: &config.server.data_dir,
             txn: config.txn.clone(),
-            history_bytes: config.etcd.history_bytes,
+            history_bounds: config.etcd.history_bounds(),
             authorizer: authorizer.clone(),
             bridge: services.bridge.clone(),
         }

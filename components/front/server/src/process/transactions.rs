@@ -45,7 +45,7 @@ pub(super) struct Attachment<'a> {
     pub(super) lock_bounds: LockBounds,
     pub(super) data_dir: &'a Path,
     pub(super) txn: TxnConfig,
-    pub(super) history_bytes: u64,
+    pub(super) history_bounds: txn::GcConfig,
     pub(super) authorizer: Authorizer,
     pub(super) bridge: Bridge,
 }
@@ -72,7 +72,7 @@ impl Attachment<'_> {
         };
         let transactions = Transactions::attach(store, dependencies);
         let started =
-            start(transactions.clone(), store.clone(), pd.clone(), config, self.history_bytes, self.logger.clone());
+            start(transactions.clone(), store.clone(), pd.clone(), config, self.history_bounds, self.logger.clone());
         let reaping = transactions.clone();
         let id = store.ident().store;
         let registry = self.registry.clone();
@@ -93,7 +93,7 @@ async fn start(
     store: StoreHandle,
     pd: PdClient,
     config: GcConfig,
-    history_bytes: u64,
+    history_bounds: txn::GcConfig,
     logger: Logger,
 ) -> bool {
     while store.kind() == ClusterKind::Open {
@@ -112,7 +112,7 @@ async fn start(
         sleep(RETRY_PAUSE).await;
     }
     let life_time = config.life_time();
-    transactions.start(txn::GcConfig { life_time, walks, history_bytes }, &logger);
+    transactions.start(txn::GcConfig { life_time, walks, ..history_bounds }, &logger);
     info!(logger, "store serves transactions"; "life_time" => ?life_time, "walks" => walks);
     true
 }
