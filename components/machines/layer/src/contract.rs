@@ -38,7 +38,7 @@ pub trait Layer: Send + Sync + 'static {
     fn row(stored_key: &[u8]) -> Option<&[u8]>;
 
     /// Whether a border at this row makes many requests dearer. A store then splits there for load only if the region
-    /// is a bottleneck (B12).
+    /// is a bottleneck, and for size only later (B12).
     fn is_costly_border(_row: &[u8]) -> bool {
         false
     }

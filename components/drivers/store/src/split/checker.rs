@@ -246,7 +246,13 @@ impl SplitChecker {
             if let (Some(part_bytes), Some(ids)) = (part_bytes, &ids) {
                 budget.cuts -= 1;
                 // All keys, and not only the lowest ones: these may lie in one row.
-                let keys = engine::split::split_keys(&*self.env.engines.state, &region.range, part_bytes, usize::MAX)?;
+                let mut keys =
+                    engine::split::split_keys(&*self.env.engines.state, &region.range, part_bytes, usize::MAX)?;
+                // Much of a region under writes may be old versions, which GC and compactions remove later (B12).
+                let has_space = fitting_bytes.is_none() && self.store.scarce_part(region.id).is_none();
+                if !is_quiet && has_space && !config.is_exceeded_twice_by(size) {
+                    keys.retain(|key| !self.layers.is_costly_border(key));
+                }
                 let first = keys.first().cloned();
                 let borders = self.store.borders_near(keys, &region.range, config.keys_per_split.max(1))?;
                 if !borders.is_empty() {

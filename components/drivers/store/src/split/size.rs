@@ -20,6 +20,11 @@ impl SplitConfig {
         self.part_bytes(size).is_some()
     }
 
+    /// Whether a region has twice the size at which it is cut.
+    pub(crate) fn is_exceeded_twice_by(&self, size: RegionSize) -> bool {
+        self.is_exceeded_by(RegionSize { bytes: size.bytes / 2, keys: size.keys / 2 })
+    }
+
     /// About how many bytes the parts of a region of this size should have; nothing when it stays whole.
     pub(crate) fn part_bytes(&self, size: RegionSize) -> Option<u64> {
         let exceeds = |amount: u64, limit: u64| limit > 0 && amount >= limit;
