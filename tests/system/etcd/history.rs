@@ -64,11 +64,10 @@ fn old_revisions_end_at_their_age_without_a_compact() {
         let port = fronts.at(0);
         let first = port.put("key", "old").await;
         port.put("key", "new").await;
-        until("the first revision is compacted", async || {
-            let answer = port.call("kv/range", with(key("key"), "revision", first)).await;
-            if answer["code"] == 11 { Ok(()) } else { Err(answer.to_string()) }
-        })
-        .await;
+        // Repeated reads of the first revision would keep it from GC (T19).
+        reaches(&fronts, "raftyard_txn_swept_keys_total", 1.0).await;
+        let refusal = port.call("kv/range", with(key("key"), "revision", first)).await;
+        assert_eq!(refusal["error"], "etcdserver: mvcc: required revision has been compacted");
         assert_eq!(served(&port, "kv/range", key("key")).await["kvs"][0]["value"], base64("new"));
     });
 }

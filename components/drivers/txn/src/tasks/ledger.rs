@@ -157,7 +157,7 @@ impl Ledger {
             } else {
                 None
             };
-            // A split may have given a new region garbage that is ripe already. That is a guess, so the pass comes last.
+            // A split may have given a new region ripe garbage. That is only a guess, so the pass comes last.
             let is_early = range.is_none() && account.tried_at.is_none() && points.gc != Timestamp::ZERO;
             let range = if is_early { Some(account.led.region.range.clone()) } else { range };
             let is_urgent = is_urgent && pays;

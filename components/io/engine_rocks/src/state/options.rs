@@ -48,8 +48,8 @@ pub(crate) const CROWDED_LEVEL0_FILES: u64 = 12;
 /// Share of a memtable that its filter takes: about ten bits for an entry of 60 bytes.
 const MEMTABLE_FILTER_SHARE: f64 = 0.02;
 
-/// When a compaction has deleted a file, its blocks leave the cache. RocksDB looks them up in the order of the file, and
-/// gives up when it finds too few. With this value it goes on while the cache has about one block in twenty.
+/// When a compaction has deleted a file, its blocks leave the cache. RocksDB looks them up one by one, and gives up
+/// when it finds too few. With this value it goes on while the cache has about one block in twenty.
 const UNCACHE_AGGRESSIVENESS: u32 = 300;
 
 /// Stands in each file. A reader with another name for its prefixes does not use the file's filter for seeks.
