@@ -13,7 +13,8 @@
 //! `RAFTYARD_BENCH_STORES` (the size of the model of `placement`, with 1,000 regions for
 //! each store). `--list` shows the ids, `--large` adds what takes minutes by itself. `--size=N` sets the keys of
 //! `bytes`, `garbage`, `sustained` and `standby-memory`, the regions of `walks`, the clients of `hot`, each server's
-//! clients in `scale-out`, and the milliseconds of a round trip in `distance`.
+//! clients in `scale-out`, the milliseconds of a round trip in `distance`, the versions of each key before `etcd-put`
+//! and `etcd-txn`, and the minutes of `etcd-steady`.
 //!
 //! Reading order: [`harness`] (turns, load, CPU, table), [`sides`] (what is measured), [`targets`] (the ids).
 

@@ -1,6 +1,7 @@
 //! The client of etcd's API as a [`Client`], which puts.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 pub use client::bench::EtcdClient;
@@ -24,7 +25,7 @@ use types::KeyRange;
 use crate::harness::clients::Client;
 
 /// Longer than a turn.
-const TTL_SECONDS: i64 = 600;
+const TTL: Duration = Duration::from_secs(600);
 
 /// So many connections and clients for each address. Neighbours in the result begin at different addresses.
 ///
@@ -90,7 +91,12 @@ pub async fn watch_from(
 
 /// A lease that outlasts a turn.
 pub async fn grant(client: &EtcdClient) -> Result<i64, Status> {
-    let request = pb::LeaseGrantRequest { ttl: TTL_SECONDS, id: 0 };
+    grant_for(client, TTL).await
+}
+
+/// A lease with a time to live of whole seconds.
+pub async fn grant_for(client: &EtcdClient, ttl: Duration) -> Result<i64, Status> {
+    let request = pb::LeaseGrantRequest { ttl: ttl.as_secs() as i64, id: 0 };
     let answer: pb::LeaseGrantResponse = client.call("/etcdserverpb.Lease/LeaseGrant", request).await?;
     Ok(answer.id)
 }

@@ -5,10 +5,9 @@ use std::time::{Duration, Instant};
 
 use futures::future::try_join_all;
 use tonic::Code;
-use types::KeyRange;
 
 use super::objects::{self, BATCH};
-use super::{Cluster, Layout, Servers, words};
+use super::{Cluster, Layout, words};
 use crate::harness::options::Options;
 use crate::harness::report::{Goal, Report};
 use crate::harness::rounds::Spread;
@@ -16,7 +15,6 @@ use crate::sides::etcd_client::EtcdClient;
 
 const OBJECTS: u64 = 1_000_000;
 const VALUE_BYTES: usize = 10_000;
-const MAX_REGIONS: u32 = 10_000;
 /// A server may be busy for a moment, and etcd's clients then send a put again.
 const TRIES: usize = 10;
 const PAUSE: Duration = Duration::from_millis(500);
@@ -50,10 +48,7 @@ pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
         return Err(format!("a list has {listed} of {objects} keys, and {wrong} wrong pairs"));
     }
     add("MB/s of one list of all, each pair compared", gigabytes(listed) * 1e3 / began.elapsed().as_secs_f64());
-    if let Servers::Ours(service) = &ours.servers {
-        let regions = ours.runtime.block_on(service.pd(&ours.runtime)?.scan_regions(&KeyRange::all(), MAX_REGIONS));
-        add("regions", regions.map_err(|error| error.to_string())?.len() as f64);
-    }
+    add("regions", ours.regions()? as f64);
     Ok(())
 }
 

@@ -8,6 +8,7 @@ mod events;
 mod leases;
 mod objects;
 mod reads;
+mod steady;
 mod streams;
 mod writes;
 
@@ -16,6 +17,7 @@ use std::process::Command;
 use bytes::Bytes;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
+use types::etcd_keys;
 
 use super::turns::{Part, directory, figures, measure_parts};
 use crate::harness::clients;
@@ -31,6 +33,7 @@ use crate::sides::service::{Service, this_build};
 
 /// Connections to each process.
 const CONNECTIONS: usize = 2;
+const MAX_REGIONS: u32 = 10_000;
 
 /// Measures the wanted parts.
 pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
@@ -39,7 +42,7 @@ pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
         return Ok(());
     };
     println!(" against {version}");
-    let parts: [(&str, Part); 19] = [
+    let parts: [(&str, Part); 20] = [
         ("ETCD-put", |options, report| writes::puts(Layout::Default, options, report)),
         ("ETCD-hot", writes::hot_puts),
         ("ETCD-update", writes::updates),
@@ -58,6 +61,7 @@ pub fn measure(options: &Options, report: &mut Report) -> Result<(), String> {
         ("ETCD-split-put", |options, report| writes::puts(Layout::Split, options, report)),
         ("ETCD-split-txn", |options, report| writes::transactions(Layout::Split, options, report)),
         ("ETCD-split-mutex", |options, report| leases::mutex(Layout::Split, options, report)),
+        ("ETCD-steady", steady::measure),
         ("ETCD-capacity", capacity::measure),
     ];
     measure_parts(&parts, options, report)
@@ -71,6 +75,8 @@ enum Layout {
     LocalReads,
     /// With a block cache of a few megabytes.
     SmallCache,
+    /// With periods and sizes so small that a minute ages the cluster like 16 minutes.
+    Scaled,
     /// Four regions, each with a quarter of the keys of the puts. The records of leases lie in the last one.
     Split,
 }
@@ -95,6 +101,7 @@ impl Cluster {
         let settings: &[_] = match layout {
             Layout::LocalReads => &[("ETCD__LOCAL_READS", "true")],
             Layout::SmallCache => &[("STATE_ENGINE__BLOCK_CACHE_BYTES", "8MiB")],
+            Layout::Scaled => steady::SETTINGS,
             Layout::Default | Layout::Split => &[],
         };
         let service = Service::as_etcd(settings, directory.path(), &runtime)?;
@@ -118,6 +125,14 @@ impl Cluster {
             Servers::Ours(service) => service.processes(),
             Servers::Etcd(etcd) => etcd.processes(),
         }
+    }
+
+    /// The number of our regions with keys of the etcd port. etcd has one raft group.
+    fn regions(&self) -> Result<usize, String> {
+        let Servers::Ours(service) = &self.servers else { return Ok(1) };
+        let keys = mvcc::key::encode_range(etcd_keys::KEYS, etcd_keys::KEYS_END);
+        let regions = self.runtime.block_on(service.pd(&self.runtime)?.scan_regions(&keys, MAX_REGIONS));
+        Ok(regions.map_err(|error| error.to_string())?.len())
     }
 
     /// One client after the other, without an end.
@@ -164,7 +179,7 @@ impl Turns {
     fn report(&self, what: &str, figure: fn(&Sample) -> f64, goal: Goal, report: &mut Report) {
         let (what, goal) = match self.layout {
             Layout::Split => (format!("{what} in four regions"), Goal::None),
-            Layout::Default | Layout::LocalReads | Layout::SmallCache => (what.to_owned(), goal),
+            Layout::Default | Layout::LocalReads | Layout::SmallCache | Layout::Scaled => (what.to_owned(), goal),
         };
         report.add("ETCD", format!("{what} ÷ etcd"), Spread::of_ratio(&self.ours, &self.etcd, figure), goal);
         report.add("", what, Spread::of(figures(&self.ours, figure)), Goal::None);

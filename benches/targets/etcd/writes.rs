@@ -1,15 +1,19 @@
 //! Puts, and the updates of kube-apiserver under watches.
+//!
+//! Puts and Txns overwrite the keys of an aged cluster. In a new cluster most keys are new, and filters answer the
+//! reads of their old versions.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use futures::StreamExt;
+use futures::future::try_join_all;
 use types::KeyRange;
 
 use super::{Cluster, Layout, Turns, words};
 use crate::harness::clients::{self, Client};
-use crate::harness::load::{Load, TIMEOUT};
+use crate::harness::load::{Keys, Load, TIMEOUT};
 use crate::harness::options::Options;
 use crate::harness::report::{Goal, Report};
 use crate::harness::sample::Sample;
@@ -18,14 +22,16 @@ use crate::sides::etcd_client::{self, EtcdClient};
 use crate::sides::{key, region_and_number};
 
 const PUTS: Load = Load { writers: 64, regions: 16, value_bytes: 256, rate: None };
+/// An aged cluster has so many keys in each "region" of that load, and each key has so many versions.
+const AGED_KEYS: u64 = 100_000 / PUTS.regions as u64;
+const VERSIONS: u64 = 10;
 /// kube-apiserver has one watch for each resource, such as pods.
 const WATCHERS: usize = 100;
 /// The "regions" of this load are the resources.
 const UPDATES: Load = Load { writers: 64, regions: WATCHERS, value_bytes: 1024, rate: None };
 
 pub(super) fn puts(layout: Layout, options: &Options, report: &mut Report) -> Result<(), String> {
-    let turn = |cluster: &Cluster| clients::run(&cluster.runtime, &cluster.clients, cluster.processes(), PUTS, options);
-    Turns::take_with(layout, options, turn)?.report("puts/s", Sample::rate, Goal::AtLeast(1.3), report);
+    overwrite(layout, 1, options)?.report("puts/s", Sample::rate, Goal::AtLeast(2.1), report);
     Ok(())
 }
 
@@ -48,23 +54,50 @@ impl Client for HotWriter {
 }
 
 pub(super) fn transactions(layout: Layout, options: &Options, report: &mut Report) -> Result<(), String> {
-    let turn = |cluster: &Cluster| {
-        let writers = Vec::from_iter(cluster.clients.iter().cloned().map(TxnWriter));
-        clients::run(&cluster.runtime, &writers, cluster.processes(), PUTS, options)
-    };
-    Turns::take_with(layout, options, turn)?.report("Txns/s of five keys", Sample::rate, Goal::AtLeast(1.3), report);
+    overwrite(layout, 5, options)?.report("Txns/s of five keys", Sample::rate, Goal::AtLeast(1.7), report);
     Ok(())
 }
 
-/// Puts five keys, which lie in all quarters of the key space.
-#[derive(Clone)]
-struct TxnWriter(EtcdClient);
+/// Ages each cluster, and then measures calls that put so many of its keys.
+fn overwrite(layout: Layout, keys: usize, options: &Options) -> Result<Turns, String> {
+    Turns::take_with(layout, options, |cluster| {
+        age(cluster, options.size.unwrap_or(VERSIONS))?;
+        let writers = Vec::from_iter(cluster.clients.iter().cloned().map(|client| Overwriter { client, keys }));
+        clients::run(&cluster.runtime, &writers, cluster.processes(), PUTS, options)
+    })
+}
 
-impl Client for TxnWriter {
+/// Gives each key so many versions. Each client has its own keys, and one Txn stays within one of our regions.
+fn age(cluster: &Cluster, versions: u64) -> Result<(), String> {
+    const BATCH: u64 = 125;
+    let write = async |(writer, client): (usize, &EtcdClient)| {
+        let mut values = Keys::new(PUTS, writer);
+        let batches = (0..PUTS.regions).flat_map(|region| (0..AGED_KEYS / BATCH).map(move |batch| (region, batch)));
+        let own = batches.skip(writer).step_by(cluster.clients.len());
+        for (region, batch) in std::iter::repeat_n(own, versions as usize).flatten() {
+            let numbers = batch * BATCH..(batch + 1) * BATCH;
+            client.put_all(Vec::from_iter(numbers.map(|number| (key(region, number), values.next().value)))).await?;
+        }
+        Ok(())
+    };
+    cluster.runtime.block_on(try_join_all(cluster.clients.iter().enumerate().map(&write))).map(drop).map_err(words)
+}
+
+/// Puts keys of an aged cluster. Five keys lie in all quarters of the key space.
+#[derive(Clone)]
+struct Overwriter {
+    client: EtcdClient,
+    keys: usize,
+}
+
+impl Client for Overwriter {
     async fn request(&self, drawn: Bytes, value: Bytes) -> bool {
         let (first, number) = region_and_number(&drawn);
-        let pairs = (0..5).map(|nth| (key((first + 3 * nth) % PUTS.regions, number), value.clone()));
-        self.0.put_all(Vec::from_iter(pairs)).await.is_ok()
+        let key = |nth: usize| key((first + 3 * nth) % PUTS.regions, number % AGED_KEYS);
+        if self.keys == 1 {
+            return self.client.put(key(0), value).await.is_ok();
+        }
+        self.client.put_all(Vec::from_iter((0..self.keys).map(|nth| (key(nth), value.clone())))).await.is_ok()
     }
 }
 
