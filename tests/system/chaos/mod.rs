@@ -330,4 +330,5 @@ fn shape(seed: u64) -> ClusterShape {
         .setting("RAFTSTORE__MAX_UNFLUSHED_LOG_BYTES", one_of(&[256 << 10, 4 << 20, 1 << 40]))
         .setting("LOG_ENGINE__MEMTABLE_BYTES", one_of(&[1 << 20, 64 << 20]))
         .setting("STATE_ENGINE__MEMTABLE_BYTES", one_of(&[1 << 20, 16 << 20]))
+        .setting("STORAGE__VERSION_CACHE_BYTES", one_of(&[1 << 10, 1 << 10, 16 << 20]))
 }

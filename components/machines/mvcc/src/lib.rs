@@ -26,7 +26,7 @@
 //! - `old-versions.md`: the TSO, safe points and GC (T17 to T20). `txn-client.md`: our client (T22 to T24).
 //! - `scans.md`: scans skip known ranges of deleted keys (G1 to G4). `counts.md`: leaders cache counts (G5, G6).
 //! - `journal.md`: the store's side of watches (W).
-//! - `contention.md`: group commit (N1 to N7). `range-locks.md`: advisory range locks (A1 to A4).
+//! - `contention.md`: group commit (N1 to N8). `range-locks.md`: advisory range locks (A1 to A4).
 //! - `replica-reads.md`: reads at followers (V9 to V12).
 //!
 //! Invariants:
@@ -80,6 +80,7 @@ mod tenure;
 #[expect(clippy::unwrap_used, reason = "tests may")]
 mod tests;
 mod ttl_slacks;
+mod version_cache;
 mod versions;
 mod waiters;
 mod whole_store;

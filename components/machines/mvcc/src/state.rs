@@ -24,6 +24,7 @@ use crate::renewals::Renewals;
 use crate::role::KnownRole;
 use crate::seals::Seals;
 use crate::tasks::{LayerTask, TaskQueue};
+use crate::version_cache::VersionCache;
 
 /// The most tasks in the queue. A further task fails, and its request queues it again later.
 const MAX_TASKS: usize = 16 << 10;
@@ -39,6 +40,7 @@ struct LayerState {
     role: KnownRole,
     oldest_used: AtomicU64,
     gap_room: Mutex<GapRoom>,
+    version_cache: VersionCache,
     queue: Mutex<mpsc::Sender<LayerTask>>,
     range_deletes: Mutex<RangeDeletes>,
     keeps_range_deletes: AtomicBool,
@@ -71,6 +73,7 @@ impl Mvcc {
             role: KnownRole::default(),
             oldest_used: u64::MAX.into(),
             gap_room: Mutex::default(),
+            version_cache: VersionCache::new(),
             queue: Mutex::new(sender),
             range_deletes: Mutex::default(),
             keeps_range_deletes: true.into(),
@@ -179,6 +182,16 @@ impl Mvcc {
 
     pub(crate) fn shared_by_gaps(&self) -> SharedByGaps<'_> {
         SharedByGaps { room: &self.0.gap_room, metrics: &self.0.metrics }
+    }
+
+    /// Sets the memory for the newest versions of overwritten keys (N8). Zero turns that cache off. Call this before
+    /// the first request.
+    pub fn set_version_cache_bytes(&self, bytes: usize) {
+        self.0.version_cache.set_max_bytes(bytes);
+    }
+
+    pub(crate) fn version_cache(&self) -> &VersionCache {
+        &self.0.version_cache
     }
 
     pub(crate) fn range_deletes(&self) -> MutexGuard<'_, RangeDeletes> {

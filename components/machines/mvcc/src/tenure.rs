@@ -21,6 +21,7 @@ use crate::replica::Replica;
 use crate::state::Mvcc;
 use crate::tasks::LayerTask;
 use crate::ttl_slacks::TtlSlacks;
+use crate::version_cache::CacheTenant;
 use crate::waiters::Waiters;
 
 /// The memory of one tenure. It begins empty.
@@ -40,6 +41,8 @@ pub struct Memory {
     /// The caches for scans: ranges without a live key (*gaps*), and the numbers of keys in ranges that were counted
     /// before.
     pub(crate) gaps: Arc<Gaps>,
+    /// Says which entries in the store's cache of newest versions are valid for this tenure.
+    pub(crate) cache_tenant: CacheTenant,
     /// The state for follower reads. A leader has `None`.
     pub(crate) replica: Option<Replica>,
 }

@@ -109,6 +109,11 @@ scenes! {
     // A replica that lags delays each step of a RangeStream (E21).
     a_slow_stream_returns_to_the_leaders: 1;
 
+    // A group takes a cached version that is not the newest record of its key (N8).
+    a_cached_key_gets_a_record: 1;
+    a_cached_key_is_destroyed: 1;
+    a_cached_key_is_deleted_elsewhere: 1;
+    the_put_of_a_group_is_refused: 1;
     // A scan misses the lock in a hole of a gap, or closes that hole (G7).
     a_hole_has_a_lock: 1;
     // A hole closes below a version, or without the timestamp of its delete (G7).

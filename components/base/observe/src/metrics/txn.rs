@@ -96,6 +96,8 @@ metric_set! {
             counters("txn_gaps_total", "Ranges of deleted keys that scans have found or skipped, or that a bound has dropped.");
         pub tallies: ByLabel<GapEvent, IntCounter> =
             counters("txn_tallies_total", "Remembered counts of ranges that were found, skipped, or lost to writes and bounds. A lost one is read again.");
+        pub cached_versions: IntCounter =
+            counter("txn_cached_versions_total", "Keys of group commits whose newest version has come from the cache, without a read of the engine.");
         pub lock_memory_full: ByLabel<LockMemory, IntCounter> =
             counters("txn_lock_memory_full_total", "Times that the memory for locks was full, so that requests took a slower path.");
         pub lost_locks: IntCounter =

@@ -48,11 +48,12 @@ impl Config {
                 }
             };
         }
-        let Self { server, raftstore, log_engine: log, state_engine: state, .. } = self;
+        let Self { server, storage, raftstore, log_engine: log, state_engine: state, .. } = self;
         choose!("server.grpc-threads", server.grpc_threads, (cores / 2).clamp(2, 16));
         let entry = raftstore.max_entry_bytes.min(MAX_APPEND_BYTES as u64);
         choose!("server.max-message-bytes", server.max_message_bytes, share(8, 1024 * MIB).max(2 * entry));
         choose!("server.max-answer-bytes", server.max_answer_bytes, share(16, 256 * MIB));
+        choose!("storage.version-cache-bytes", storage.version_cache_bytes, share(128, 1024 * MIB));
         // Without threads for the log each poller has its own fsyncs, and a single poller needs no such thread.
         let is_inline = is_written("raftstore.log-writer-thread") && !raftstore.log_writer_thread;
         choose!("raftstore.raft-pollers", raftstore.raft_pollers, if is_inline { 1 } else { threads.raft_pollers });
@@ -144,6 +145,7 @@ impl Config {
             log.memtable_bytes.max(log.max_memtable_bytes).saturating_mul(memtables),
             state.block_cache_bytes,
             log.block_cache_bytes,
+            self.storage.version_cache_bytes,
             server.max_message_bytes as u64,
             server.max_answer_bytes as u64,
             raftstore.max_unwritten_bytes,

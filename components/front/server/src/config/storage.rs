@@ -13,13 +13,15 @@ pub struct StorageConfig {
     pub api: Api,
     /// Whether a leader may keep pessimistic locks in its memory, without the log (T30).
     pub in_memory_locks: bool,
+    /// The memory for the newest versions of the keys that group commits overwrite (N8). Zero for none.
+    pub version_cache_bytes: u64,
     /// Whether a start makes the store ready for raw keys that expire, for good (X7).
     pub enable_ttl: bool,
 }
 
 impl Default for StorageConfig {
     fn default() -> Self {
-        Self { api: Api::default(), in_memory_locks: true, enable_ttl: false }
+        Self { api: Api::default(), in_memory_locks: true, version_cache_bytes: 96 << 20, enable_ttl: false }
     }
 }
 

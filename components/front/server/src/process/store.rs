@@ -374,7 +374,9 @@ async fn start(
     });
     runtime.spawn(census::attach(handle.clone(), pd.clone()));
     if let Some(transactions) = &transactions {
-        transactions.layer().layer().set_journal_bounds(config.journal_bounds());
+        let layer = transactions.layer().layer();
+        layer.set_journal_bounds(config.journal_bounds());
+        layer.set_version_cache_bytes(config.storage.version_cache_bytes as usize);
     }
     local.set(&handle);
     hosted.attach(&handle);

@@ -41,7 +41,7 @@ use layer::{Access, Call, Layer, Local, ReadError, Room, Step, Turn};
 use observe::metrics::txn::Conflict;
 use proto::kvrpcpb::{self, KeyError};
 use proto::txn::{self, DetectResponse, WaitsResponse};
-use types::{Instant, RegionDescriptor, RequestError, Responder, Term, etcd_keys};
+use types::{Instant, RegionDescriptor, RequestError, Responder, Term, etcd_keys, planted};
 
 use self::at_replica::AtReplica;
 pub use self::pessimistic::LOCKS_ONCE_SOURCE;
@@ -142,6 +142,9 @@ impl Layer for Mvcc {
         if is_applied {
             memory.locks.settle(announced);
         }
+        if let Some(group) = progress.group.as_mut().filter(|_| is_applied || planted!("refused-version-is-cached")) {
+            self.version_cache().fill(&memory.cache_tenant, group.take_overwrites());
+        }
         progress.pending = None;
     }
 
@@ -231,8 +234,8 @@ impl Mvcc {
         })
     }
 
-    /// Evaluates `command`, and shows its batch to the leader's lock table. Each batch of the layer passes here. `keep`
-    /// says which pessimistic locks of a request's last batch may stay in memory (T31).
+    /// Evaluates `command`, and shows its batch to the leader's lock table and cache of versions. Each batch of the
+    /// layer passes here. `keep` says which pessimistic locks of a request's last batch may stay in memory (T31).
     fn run<R, E>(
         &self,
         memory: &Memory,
@@ -249,6 +252,7 @@ impl Mvcc {
             // batch, and the store must then know that the request has had an effect. The store sees only the batches
             // that go through raft (T1).
             let keep = if answer.is_some() { keep } else { Keep::None };
+            self.version_cache().forget(&memory.cache_tenant, batch);
             progress.announced = memory.locks.announce(batch, keep, |row| view.newest(row), || turn.may_keep());
         }
         progress.view = view;

@@ -274,6 +274,18 @@ bugs! {
     a_gap_that_outlives_a_write: "gap-outlives-write", "G3", Calm with Txn,
         "A write into a range of deleted keys makes no hole in the gap, so scans skip its key.",
         &[("versions", ""), ("isolation", "")];
+    a_cached_version_that_outlives_a_put: "cached-version-outlives-put", "N8", Calm in a_cached_key_gets_a_record,
+        "A new record leaves the cached version of its key, so a group loses an update.",
+        &[("scene", "must see the later record"), ("versions", "")];
+    a_cached_version_that_outlives_a_delete: "cached-version-outlives-delete", "N8", Calm in a_cached_key_is_destroyed,
+        "A range delete leaves the cached versions of its keys.",
+        &[("scene", "must find no value")];
+    a_cached_version_of_an_old_tenure: "cached-version-outlives-tenure", "N8", Calm in a_cached_key_is_deleted_elsewhere,
+        "A leader takes the versions that it has cached in an earlier term.",
+        &[("scene", "must find no value")];
+    a_cached_version_of_a_refused_batch: "refused-version-is-cached", "N8", Calm in the_put_of_a_group_is_refused,
+        "A group caches its puts although its batch is refused.",
+        &[("scene", "must not see a refused put")];
     a_hole_without_its_lock: "hole-lacks-lock", "G7", Calm in a_hole_has_a_lock,
         "A scan reads the versions of a gap's holes, but not their locks.",
         &[("versions", "")];

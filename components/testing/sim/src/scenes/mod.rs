@@ -13,6 +13,7 @@
 
 mod actors;
 mod bad_tables;
+mod cached_versions;
 mod clients;
 mod collection;
 pub mod costs;
@@ -132,6 +133,10 @@ pub const SCENES: &[Scene] = &[
     scene!(reads::locks_are_scanned),
     scene!(reads::a_scan_finds_a_gap_under_a_write),
     scene!(reads::a_backup_meets_a_lock),
+    scene!(cached_versions::a_cached_key_gets_a_record),
+    scene!(cached_versions::a_cached_key_is_destroyed),
+    scene!(cached_versions::a_cached_key_is_deleted_elsewhere),
+    scene!(cached_versions::the_put_of_a_group_is_refused),
     scene!(holes::a_hole_has_a_lock),
     scene!(holes::late_readers_pass_a_hole),
     scene!(holes::a_hole_is_read_under_a_write),

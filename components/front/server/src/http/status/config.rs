@@ -51,10 +51,15 @@ mod tests {
             "region-max-keys": 3_840_000,
         });
         assert_eq!(seen["coprocessor"], expected);
-        assert_eq!(
-            seen["storage"],
-            json!({ "engine": "raft-kv", "api-version": 1, "api": "auto", "enable-ttl": false, "in-memory-locks": true })
-        );
+        let expected = json!({
+            "engine": "raft-kv",
+            "api-version": 1,
+            "api": "auto",
+            "enable-ttl": false,
+            "in-memory-locks": true,
+            "version-cache-bytes": 96 << 20,
+        });
+        assert_eq!(seen["storage"], expected);
         assert_eq!(seen["server"]["addr"], "127.0.0.1:20160");
         (config.raftstore.region_max_size, config.raftstore.region_max_keys) = (0, 0);
         assert_eq!(shown(&config)["coprocessor"], json!({ "enable-region-bucket": false }));

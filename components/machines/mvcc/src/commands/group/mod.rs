@@ -49,6 +49,7 @@ use crate::record::{Kind, Record};
 use crate::state::Mvcc;
 use crate::tasks::{GROUP_ORACLE_TIMEOUT, LayerTask};
 use crate::tenure::Memory;
+use crate::versions::Version;
 use crate::{key, limits};
 
 /// The made-up timestamp at which the first command runs in a look. It lies above all versions.
@@ -137,6 +138,18 @@ impl Group {
     /// Copies the locked rows of the group's ranges from the lock table. Call this before the snapshot (T28).
     pub(super) fn prepare(&mut self, memory: &Memory) {
         self.range_view = LockView::of_reader(memory.locks.stored_in(&self.ranges), Vec::new());
+    }
+
+    /// Returns the group's last put of each row that had a record before. A row that is written only once would waste
+    /// the cache of versions (N8).
+    pub(super) fn take_overwrites(&mut self) -> impl Iterator<Item = (Bytes, Version)> {
+        self.rows.values_mut().filter_map(|Latched { row, found, written }| {
+            let is_old = found.as_ref().is_some_and(|found| found.newest != Timestamp::ZERO);
+            let mut version = written.take().filter(|version| is_old && version.has_value())?;
+            // Copy the value: it shares the buffer of its request, and would keep that alive.
+            version.record.value = version.record.value.map(|value| Bytes::copy_from_slice(&value));
+            Some((row.clone(), version))
+        })
     }
 
     pub(super) fn evaluate(
@@ -228,14 +241,17 @@ impl Group {
             let start_ts = Timestamp(command.start_ts);
             planted!("group-shares-start", start_ts = start_ts.min(Timestamp(request.commands[0].start_ts)));
             for mutation in &mutations {
-                let row = &self.rows[&mutation.key].row;
+                let latched = self.rows.get_mut(&mutation.key).expect("a command writes only latched rows");
+                let row = &latched.row;
                 let kind = kind(mutation);
                 let value = if kind == Kind::Put {
                     changes.place_value(row, start_ts, &mutation.value, VERSION_VALUE_BYTES)
                 } else {
                     None
                 };
-                changes.put_newest(row, commit_ts, &Record { kind, start_ts, value });
+                let record = Record { kind, start_ts, value };
+                changes.put_newest(row, commit_ts, &record);
+                latched.written = Some(Version { commit_ts, record });
             }
             if command.has_credit
                 && let Some(record) = mutations.first()

@@ -78,6 +78,8 @@ type Value = Option<(Bytes, Timestamp)>;
 pub(super) struct Latched {
     pub(super) row: Bytes,
     pub(super) found: Option<Found>,
+    /// The row's last version in the group's batch.
+    pub(super) written: Option<Version>,
 }
 
 #[derive(Clone)]
@@ -90,7 +92,7 @@ pub(super) struct Found {
 
 impl Latched {
     pub(super) fn new(key: &[u8]) -> Self {
-        Self { row: key::encode(key), found: None }
+        Self { row: key::encode(key), found: None, written: None }
     }
 }
 
@@ -285,11 +287,12 @@ impl<'a, 'b> Pass<'a, 'b> {
             group.lacks_latches = true;
             group.rows.insert(key.clone(), latched);
         }
-        let Latched { row, found } = group.rows.get_mut(key).expect("the row was just added");
+        let has_latches = !group.lacks_latches;
+        let Latched { row, found, .. } = group.rows.get_mut(key).expect("the row was just added");
         let found = match found {
             Some(found) => found,
             None => {
-                let (version, newest) = context.versions().newest(row)?;
+                let (version, newest) = newest(context, row, has_latches)?;
                 let value = read_value(context, row, version, &mut self.read_bytes)?;
                 found.insert(Found { value, lock: context.lock(row)?.map(Box::new), newest })
             }
@@ -366,6 +369,18 @@ impl<'a, 'b> Pass<'a, 'b> {
         self.values.entry(key).or_insert(value);
         Ok(())
     }
+}
+
+/// Returns a row's newest put or delete, and the timestamp of its newest record. Only the holder of the row's latch may
+/// ask the cache (N8).
+fn newest(context: Context<'_>, row: &[u8], is_latched: bool) -> Result<(Option<Version>, Timestamp), ReadError> {
+    let Context { mvcc, memory, .. } = context;
+    if is_latched && let Some(version) = mvcc.version_cache().get(&memory.cache_tenant, row) {
+        let commit_ts = version.commit_ts;
+        mvcc.metrics().cached_versions.inc();
+        return Ok((Some(version), commit_ts));
+    }
+    context.versions().newest(row)
 }
 
 fn read_value(context: Context<'_>, row: &[u8], version: Option<Version>, bytes: &mut usize) -> Result<Value, Left> {
