@@ -4,14 +4,17 @@
 //! rewrite a byte more often the smaller the first levels are beside the last. So a family gets large ones once it
 //! holds much data. One full memtable flushes all families (D2), so the others then get large memtables too. The files
 //! are the same in each shape.
+//!
+//! Where keys are deleted, as by the GC of old versions, most of a large level 0 would be dead values. So there the
+//! memtables grow only with the data below level 0.
 
-use rocksdb::DB;
+use rocksdb::{DB, properties};
 use slog::{Logger, warn};
 
 use super::blobs::{self, BlobFiles};
 use super::{FAMILIES, family, present};
 use crate::config::StateEngineConfig;
-use crate::gauges::level_bytes;
+use crate::gauges::{family_property, level_bytes};
 use crate::options::{COMPACTION_TRIGGER, HURRIED_TRIGGER, TRIGGER_OPTION};
 
 /// A family holds much data from so many small memtables below level 0, and until it has less than half as many. So the
@@ -47,6 +50,10 @@ enum Shape {
 #[derive(Debug, Default)]
 pub(super) struct Shapes {
     families: [Shape; FAMILIES.len()],
+    /// The present size of a large memtable.
+    large_bytes: u64,
+    /// For each family, its bytes below level 0 when it last had a deletion in its memtable.
+    bytes_at_deletion: [Option<u64>; FAMILIES.len()],
     pub is_low_on_space: bool,
     /// The families that compact their level 0 because the engine is idle.
     settling: [bool; FAMILIES.len()],
@@ -67,12 +74,14 @@ impl Shapes {
 
     /// Gives each family the shape that fits it now.
     pub(super) fn adapt(&mut self, db: &DB, config: &StateEngineConfig, logger: &Logger) {
-        let (small, large) = (config.memtable_bytes, config.max_memtable_bytes);
+        let (small, large) = (config.memtable_bytes, self.wanted_large_bytes(db, config));
+        let is_resized = std::mem::replace(&mut self.large_bytes, large) != large;
         let wanted = self.wanted(db, config);
         for (at, (of, wanted)) in present(db, FAMILIES).zip(wanted).enumerate() {
             // A scan seeks in each file of level 0. A few small files are not worth a rewrite of the level below.
             let settles = self.quiet_passes >= IDLE_PASSES && level_bytes(db, family(db, of), ..1) >= small;
-            if (self.families[at], self.settling[at]) == (wanted, settles) {
+            let has_other_size = is_resized && matches!(wanted, Shape::LargeMemtables | Shape::Large);
+            if (self.families[at], self.settling[at]) == (wanted, settles) && !has_other_size {
                 continue;
             }
             self.families[at] = wanted;
@@ -93,6 +102,24 @@ impl Shapes {
                 warn!(logger, "compactions of the state engine go on as before"; "cause" => %error);
             }
         }
+    }
+
+    /// The largest family decides, because it fills the memtable that flushes all (D2). If it gets deletions, its level
+    /// 0 is about as large as the data that it is merged into. A family that only grows gets the full size at once.
+    fn wanted_large_bytes(&mut self, db: &DB, config: &StateEngineConfig) -> u64 {
+        let mut largest = (0, false);
+        for (of, at_deletion) in present(db, FAMILIES).zip(&mut self.bytes_at_deletion) {
+            let blobs = if of == blobs::FAMILY { BlobFiles::of(db).live_bytes() } else { 0 };
+            let bytes = level_bytes(db, family(db, of), 1..) + blobs;
+            if family_property(db, family(db, of), properties::NUM_DELETES_ACTIVE_MEM_TABLE) > 0 {
+                *at_deletion = Some(bytes);
+            }
+            // A family that has grown fourfold since its last deletion counts as one that only grows.
+            largest = largest.max((bytes, at_deletion.is_some_and(|before| bytes <= 4 * before)));
+        }
+        let (bytes, true) = largest else { return config.max_memtable_bytes };
+        // A power of two, so that few compactions change the size.
+        (bytes / LARGE_TRIGGER as u64).next_power_of_two().max(config.memtable_bytes).min(config.max_memtable_bytes)
     }
 
     fn wanted(&self, db: &DB, config: &StateEngineConfig) -> [Shape; FAMILIES.len()] {
@@ -265,6 +292,25 @@ mod tests {
         engine.compact(&KeyRange::all());
         engine.adapt();
         assert_eq!(shapes(), [Small; 4]);
+    }
+
+    #[test]
+    fn with_deletions_the_memtables_follow_the_data() {
+        let directory = tempfile::tempdir().unwrap();
+        let engine = open_large(directory.path(), 64 * MEMTABLE);
+        let large_bytes = || {
+            engine.compact(&KeyRange::all());
+            engine.adapt();
+            engine.shapes.lock().large_bytes / MEMTABLE
+        };
+        assert_eq!(large_bytes(), 64, "a family that only grows");
+        batch(&engine, |batch| batch.delete(ColumnFamily::Default, "first"));
+        engine.adapt();
+        assert_eq!(large_bytes(), 2, "an eighth of the data");
+        fill_from(&engine, 16, 32);
+        assert_eq!(large_bytes(), 8);
+        fill_from(&engine, 48, 32);
+        assert_eq!(large_bytes(), 64, "a load long after the last deletion");
     }
 
     #[test]
