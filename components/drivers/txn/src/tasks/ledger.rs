@@ -28,7 +28,7 @@ const FAILURES_TOLD: u32 = 2;
 /// An account is dropped when the store has not led its region for this number of life times.
 const LIVES_REMEMBERED: u32 = 16;
 /// The most counts of writes that an account keeps until they are ripe. They are spread over two life times, which is
-/// the usual age of the GC safe point before it moves.
+/// the greatest usual age of the GC safe point.
 const MAX_MARKS: u32 = 16;
 
 /// The accounts of the regions that the store leads, or has led lately.

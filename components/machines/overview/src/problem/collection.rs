@@ -9,8 +9,8 @@ use crate::collection::{Barrier, Owner};
 use crate::poll::Poll;
 use crate::summary::RegionSummary;
 
-/// A resolve-locks pass begins when the GC safe point is two life times old (T19). It gets one more life time, and
-/// these seconds, to end.
+/// A resolve-locks pass begins at the latest when the GC safe point is two life times old (T19). It gets one more life
+/// time, and these seconds, to end.
 const LIFE_TIMES: u64 = 3;
 const SLACK_SECONDS: u64 = 5;
 

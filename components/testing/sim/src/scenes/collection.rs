@@ -16,7 +16,7 @@ const SECOND: Duration = Duration::from_secs(1);
 /// The reserve of each disk in [`gc_beside_full_disks`].
 const KEPT_BACK: u64 = 256 << 10;
 
-/// Of [`walks_follow_each_other`]. A resolve-locks pass is due at two life times, and a store looks after each quarter.
+/// Of [`walks_follow_each_other`]. A resolve-locks pass is due within two life times. A store looks each quarter.
 pub(super) const LIFE_TIME: Duration = Duration::from_secs(4);
 
 /// One store runs GC. Another one takes over before its next question for the safe points, and gets an old read.
