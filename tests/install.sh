@@ -40,13 +40,13 @@ try_rocksdb() {
 }
 
 try_path() {
-    cargo install --locked --profile "$profile" "${flags[@]}" --features "$features" --path "$repository" --root "$work/path"
+    cargo install --locked --profile "$profile" "${flags[@]}" --no-default-features --features "$features" --path "$repository" --root "$work/path"
     try_program "$work/path/bin/raftyard"
 }
 
 # What is committed, that is.
 try_git() {
-    cargo install --locked --profile "$profile" "${flags[@]}" --features "$features" --git "file://$repository" --root "$work/git"
+    cargo install --locked --profile "$profile" "${flags[@]}" --no-default-features --features "$features" --git "file://$repository" --root "$work/git"
     try_program "$work/git/bin/raftyard"
 }
 
