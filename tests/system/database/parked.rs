@@ -112,9 +112,15 @@ fn each_call_may_rest_after_each_poll() {
             }
         }
 
-        let watch = Watch::new(&AdminClient::new(cluster.endpoints(), minute()), Vec::new);
-        let mut parked = Box::pin(watch.overview());
-        assert!(!ends_within(1, parked.as_mut()).await);
-        timeout(minute(), watch.overview()).await.expect("a resting question for health delays no other one");
+        // The question runs in a task of its own. On a busy machine, that task may end within the caller's first poll.
+        for _ in 0..10 {
+            let watch = Watch::new(&AdminClient::new(cluster.endpoints(), minute()), Vec::new);
+            let mut parked = Box::pin(watch.overview());
+            if !ends_within(1, parked.as_mut()).await {
+                timeout(minute(), watch.overview()).await.expect("a resting question for health delays no other one");
+                return;
+            }
+        }
+        panic!("no question for health has rested");
     });
 }
