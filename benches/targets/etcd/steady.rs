@@ -13,13 +13,13 @@ use proto::etcdserverpb::{CompactionRequest, CompactionResponse, RangeRequest};
 use tokio::time::{interval, sleep};
 use types::KeyRange;
 
+use super::streams::anonymous_mib;
 use super::{Cluster, Layout, objects, words};
 use crate::harness::cpu;
 use crate::harness::options::Options;
 use crate::harness::report::{Goal, Report};
 use crate::harness::rounds::Spread;
 use crate::sides::etcd_client::{self, EtcdClient};
-use crate::sides::written::anonymous_memory_kib;
 
 const SCALE: u32 = 16;
 /// A 16th of the defaults for a machine with 16 GiB.
@@ -133,8 +133,7 @@ impl<'a> Plane<'a> {
             let (before, began) = (cpu(), Instant::now());
             sleep(scaled(PERIOD_MINUTES)).await;
             let cpu = cpu().saturating_sub(before).div_duration_f64(began.elapsed());
-            let heaps = servers.iter().map(|server| anonymous_memory_kib(server).expect("the server runs"));
-            let heap_mib = heaps.fold(0.0, f64::max) / 1024.0;
+            let heap_mib = servers.iter().map(anonymous_mib).fold(0.0, f64::max);
             let lists_ms = self.lists_ms.take();
             if lists_ms.is_empty() {
                 return Err(format!("{side}: no list has ended within a period"));

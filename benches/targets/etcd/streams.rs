@@ -91,7 +91,7 @@ pub fn memory(options: &Options, report: &mut Report) -> Result<(), String> {
     Ok(())
 }
 
-fn anonymous_mib(process: &Process) -> f64 {
+pub(super) fn anonymous_mib(process: &Process) -> f64 {
     anonymous_memory_kib(process).expect("Linux tells the memory of a running process") / 1024.0
 }
 

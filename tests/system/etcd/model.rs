@@ -333,7 +333,7 @@ fn the_answers_agree_while_regions_split_and_each_server_fails() {
         let (wire, seed) = (Wire::Grpc, variable("RAFTYARD_ETCD_SEED", 3));
         let calls = variable("RAFTYARD_ETCD_CALLS", 200);
         let mut network = Proxies::default();
-        // The cache of versions evicts at each write.
+        // Each shard of the cache of versions keeps only its last key.
         let shape =
             ClusterShape::default().setting("GC__LIFE_TIME", "10s").setting("STORAGE__VERSION_CACHE_BYTES", 1024);
         let mut fronts =

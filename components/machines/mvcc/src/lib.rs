@@ -24,7 +24,7 @@
 //! Comments cite the rules of these pages in `docs/internals/design`:
 //! - `transactions.md`: reads, commits and locks (T9 to T16, T25). `locks.md`: locks in memory (T28 to T31).
 //! - `old-versions.md`: the TSO, safe points and GC (T17 to T20). `txn-client.md`: our client (T22 to T24).
-//! - `scans.md`: scans skip known ranges of deleted keys (G1 to G4). `counts.md`: leaders cache counts (G5, G6).
+//! - `scans.md`: scans skip known ranges of deleted keys (G1 to G4, G7). `counts.md`: leaders cache counts (G5, G6).
 //! - `journal.md`: the store's side of watches (W).
 //! - `contention.md`: group commit (N1 to N8). `range-locks.md`: advisory range locks (A1 to A4).
 //! - `replica-reads.md`: reads at followers (V9 to V12).

@@ -10,7 +10,7 @@
 //! - Only an applied group adds entries, and it still has the latches of their rows.
 //! - An entry belongs to a *generation*, which ends with its tenure, and at each range delete.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use layer::{Mutation, WriteBatch};
@@ -71,14 +71,13 @@ fn bytes_of(row: &[u8], entry: &Entry) -> usize {
 /// A tenure's part in the cache. The default has no entries.
 #[derive(Default)]
 pub(crate) struct CacheTenant {
-    /// The generation of the valid entries. It counts only while `has_entries` is set.
+    /// The generation of the valid entries, or zero if there are none.
     generation: AtomicU64,
-    has_entries: AtomicBool,
 }
 
 impl CacheTenant {
     fn generation(&self) -> Option<u64> {
-        self.has_entries.load(Ordering::SeqCst).then(|| self.generation.load(Ordering::SeqCst))
+        Some(self.generation.load(Ordering::SeqCst)).filter(|generation| *generation != 0)
     }
 }
 
@@ -119,7 +118,7 @@ impl VersionCache {
             let stored = match mutation {
                 Mutation::Put(ColumnFamily::Write, stored, _) if !planted!("cached-version-outlives-put") => stored,
                 Mutation::Delete(ColumnFamily::Write, stored) if !planted!("cached-version-outlives-delete") => stored,
-                Mutation::DeleteRange(..) => return tenant.has_entries.store(false, Ordering::SeqCst),
+                Mutation::DeleteRange(..) => return tenant.generation.store(0, Ordering::SeqCst),
                 Mutation::Put(..) | Mutation::Delete(..) => continue,
             };
             if let Some(row) = key::row(stored) {
@@ -141,7 +140,6 @@ impl VersionCache {
     fn begin_generation(&self, tenant: &CacheTenant) -> u64 {
         let generation = self.last_generation.fetch_add(1, Ordering::SeqCst) + 1;
         tenant.generation.store(generation, Ordering::SeqCst);
-        tenant.has_entries.store(true, Ordering::SeqCst);
         generation
     }
 

@@ -46,6 +46,21 @@ enum Shape {
     HurriedPointers,
 }
 
+/// The bytes of each family: in its tables below level 0, and in its live blobs.
+struct Sizes {
+    tables: [u64; FAMILIES.len()],
+    blobs: [u64; FAMILIES.len()],
+}
+
+impl Sizes {
+    fn of(db: &DB) -> Self {
+        Self {
+            tables: FAMILIES.map(|of| db.cf_handle(of.name()).map_or(0, |family| level_bytes(db, family, 1..))),
+            blobs: FAMILIES.map(|of| if of == blobs::FAMILY { BlobFiles::of(db).live_bytes() } else { 0 }),
+        }
+    }
+}
+
 /// The shapes of all families.
 #[derive(Debug, Default)]
 pub(super) struct Shapes {
@@ -74,9 +89,10 @@ impl Shapes {
 
     /// Gives each family the shape that fits it now.
     pub(super) fn adapt(&mut self, db: &DB, config: &StateEngineConfig, logger: &Logger) {
-        let (small, large) = (config.memtable_bytes, self.wanted_large_bytes(db, config));
+        let sizes = Sizes::of(db);
+        let (small, large) = (config.memtable_bytes, self.wanted_large_bytes(db, &sizes, config));
         let is_resized = std::mem::replace(&mut self.large_bytes, large) != large;
-        let wanted = self.wanted(db, config);
+        let wanted = self.wanted(db, &sizes, config);
         for (at, (of, wanted)) in present(db, FAMILIES).zip(wanted).enumerate() {
             // A scan seeks in each file of level 0. A few small files are not worth a rewrite of the level below.
             let settles = self.quiet_passes >= IDLE_PASSES && level_bytes(db, family(db, of), ..1) >= small;
@@ -106,11 +122,10 @@ impl Shapes {
 
     /// The largest family decides, because it fills the memtable that flushes all (D2). If it gets deletions, its level
     /// 0 is about as large as the data that it is merged into. A family that only grows gets the full size at once.
-    fn wanted_large_bytes(&mut self, db: &DB, config: &StateEngineConfig) -> u64 {
+    fn wanted_large_bytes(&mut self, db: &DB, sizes: &Sizes, config: &StateEngineConfig) -> u64 {
         let mut largest = (0, false);
-        for (of, at_deletion) in present(db, FAMILIES).zip(&mut self.bytes_at_deletion) {
-            let blobs = if of == blobs::FAMILY { BlobFiles::of(db).live_bytes() } else { 0 };
-            let bytes = level_bytes(db, family(db, of), 1..) + blobs;
+        for (at, (of, at_deletion)) in present(db, FAMILIES).zip(&mut self.bytes_at_deletion).enumerate() {
+            let bytes = sizes.tables[at] + sizes.blobs[at];
             if family_property(db, family(db, of), properties::NUM_DELETES_ACTIVE_MEM_TABLE) > 0 {
                 *at_deletion = Some(bytes);
             }
@@ -122,7 +137,7 @@ impl Shapes {
         (bytes / LARGE_TRIGGER as u64).next_power_of_two().max(config.memtable_bytes).min(config.max_memtable_bytes)
     }
 
-    fn wanted(&self, db: &DB, config: &StateEngineConfig) -> [Shape; FAMILIES.len()] {
+    fn wanted(&self, db: &DB, Sizes { tables, blobs }: &Sizes, config: &StateEngineConfig) -> [Shape; FAMILIES.len()] {
         if self.is_low_on_space {
             let has_blobs = |of| of == blobs::FAMILY && BlobFiles::of(db).count > 0;
             return FAMILIES.map(|of| if has_blobs(of) { Shape::HurriedPointers } else { Shape::Hurried });
@@ -131,8 +146,6 @@ impl Shapes {
             return [Shape::Small; _];
         }
         let is_much = |bytes, was_much| bytes >= (LARGE_FROM_MEMTABLES * config.memtable_bytes) >> u8::from(was_much);
-        let tables = FAMILIES.map(|of| db.cf_handle(of.name()).map_or(0, |family| level_bytes(db, family, 1..)));
-        let blobs = FAMILIES.map(|of| if of == blobs::FAMILY { BlobFiles::of(db).live_bytes() } else { 0 });
         let are_memtables_large = matches!(self.families[0], Shape::LargeMemtables | Shape::Large);
         if !tables.iter().zip(blobs).any(|(tables, blobs)| is_much(tables + blobs, are_memtables_large)) {
             return [Shape::Small; _];

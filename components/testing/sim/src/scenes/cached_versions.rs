@@ -1,21 +1,12 @@
 //! Scenes of the cache of newest versions (N8). In each, something changes a cached key behind the back of the groups.
 
-use bytes::Bytes;
 use engine::Reserve;
 use proto::kvrpcpb::{DeleteRangeRequest, Op};
+use proto::txn::GroupRequest;
 use proto::txn::command_response::Outcome;
-use proto::txn::{CommandRequest, GroupRequest};
 
-use super::requests::{mutation, one_phase, rollback};
+use super::requests::{command, one_phase, rollback};
 use super::stage::{Played, StagedCluster, require};
-use crate::check::txn::value_of;
-
-/// The commit of a transaction that writes one key.
-fn command(op: Op, key: &'static str, start_ts: u64) -> CommandRequest {
-    let value = if op == Op::Del { Bytes::new() } else { value_of(&[start_ts], 0) };
-    let mutations = vec![mutation(op, key, value)];
-    CommandRequest { start_ts, keys: vec![key.into()], mutations, ..Default::default() }
-}
 
 impl StagedCluster<'_> {
     fn commits(&mut self, op: Op, key: &'static str, start_ts: u64) -> Played<bool> {

@@ -6,12 +6,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{join, join_all};
 use mvcc::Answer;
+use proto::kvrpcpb::Op;
 use proto::txn::command_response::Outcome;
 use proto::txn::{CommandRequest, CommandResponse, GroupRequest, RetireRequest};
 use txn::{Client, TxnOptions};
 use types::{KeyRange, Timestamp};
 
-use super::requests::{commit, get, one_phase, prewrite};
+use super::requests::{command, commit, get, one_phase, prewrite};
 use super::stage::{MOMENT, Played, Sent, StagedCluster, require};
 use crate::faults::{self, Fault};
 use crate::node::txn::procedure::{LIST, listed};
@@ -25,8 +26,7 @@ fn ranges() -> Vec<proto::kvrpcpb::KeyRange> {
 }
 
 fn put(start_ts: u64) -> CommandRequest {
-    let mutations = prewrite("a", start_ts).mutations;
-    CommandRequest { start_ts, keys: vec!["a".into()], mutations, ..Default::default() }
+    command(Op::Put, "a", start_ts)
 }
 
 impl StagedCluster<'_> {

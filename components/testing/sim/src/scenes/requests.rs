@@ -7,6 +7,7 @@ use proto::kvrpcpb::{
     BatchRollbackRequest, CheckTxnStatusRequest, CommitRequest, GetRequest, Mutation, Op, PessimisticLockRequest,
     PrewriteRequest, ResolveLockRequest,
 };
+use proto::txn::CommandRequest;
 
 use crate::check::txn::value_of;
 
@@ -66,6 +67,13 @@ pub(super) fn one_phase_of(op: Op, key: &'static str, start_version: u64) -> Pre
 /// The prewrite as a pessimistic transaction sends it for a key that it has not locked: without a check for conflicts.
 pub(super) fn blind(prewrite: PrewriteRequest) -> PrewriteRequest {
     PrewriteRequest { for_update_ts: prewrite.start_version, ..prewrite }
+}
+
+/// The commit of a transaction that writes one key, as a command of a group.
+pub(super) fn command(op: Op, key: &'static str, start_ts: u64) -> CommandRequest {
+    let value = if op == Op::Del { Bytes::new() } else { value_of(&[start_ts], 0) };
+    let mutations = vec![mutation(op, key, value)];
+    CommandRequest { start_ts, keys: vec![key.into()], mutations, ..Default::default() }
 }
 
 pub(super) fn commit(key: &'static str, start_version: u64, commit_version: u64) -> CommitRequest {
