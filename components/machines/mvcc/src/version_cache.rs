@@ -10,6 +10,7 @@
 //! - Only an applied group adds entries, and it still has the latches of their rows.
 //! - An entry belongs to a *generation*, which ends with its tenure, and at each range delete.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
@@ -25,7 +26,9 @@ const DEFAULT_BYTES: usize = 16 << 20;
 /// The estimated memory of an entry beyond the bytes of its row and its value.
 const ENTRY_BYTES: usize = 256;
 /// Each shard has a mutex of its own, and grows and evicts by itself. So no single step takes long.
-const SHARDS: usize = 64;
+const MAX_SHARDS: usize = 64;
+/// A small cache has fewer shards, because each shard keeps its newest entry even beyond its part of the memory.
+const MIN_SHARD_BYTES: usize = 16 << 10;
 
 #[expect(clippy::disallowed_types, reason = "nothing iterates over the map, and a tree is too slow for each write")]
 type Entries = std::collections::HashMap<Bytes, Entry>;
@@ -82,18 +85,15 @@ impl CacheTenant {
 }
 
 pub(crate) struct VersionCache {
-    shards: [Mutex<Shard>; SHARDS],
+    /// The first group fixes their number, so that a row never moves to another shard.
+    shards: OnceLock<Box<[Mutex<Shard>]>>,
     max_bytes: AtomicUsize,
     last_generation: AtomicU64,
 }
 
 impl VersionCache {
     pub(crate) fn new() -> Self {
-        Self {
-            shards: std::array::from_fn(|_| Mutex::default()),
-            max_bytes: DEFAULT_BYTES.into(),
-            last_generation: AtomicU64::new(0),
-        }
+        Self { shards: OnceLock::new(), max_bytes: DEFAULT_BYTES.into(), last_generation: AtomicU64::new(0) }
     }
 
     pub(crate) fn set_max_bytes(&self, max_bytes: usize) {
@@ -129,7 +129,7 @@ impl VersionCache {
 
     /// Keeps the puts of a group whose batch is applied, and which still has its latches.
     pub(crate) fn fill(&self, tenant: &CacheTenant, puts: impl Iterator<Item = (Bytes, Version)>) {
-        let max_bytes = self.max_bytes.load(Ordering::Relaxed) / SHARDS;
+        let max_bytes = self.max_bytes.load(Ordering::Relaxed) / self.shards().len();
         for (row, version) in puts.filter(|_| max_bytes > 0) {
             let generation = tenant.generation().unwrap_or_else(|| self.begin_generation(tenant));
             let evicted = self.shard(&row).lock().insert(row, Entry { generation, version }, max_bytes);
@@ -145,7 +145,15 @@ impl VersionCache {
 
     /// The choice depends on nothing but the row, so that a simulated run evicts the same entries each time.
     fn shard(&self, row: &[u8]) -> &Mutex<Shard> {
-        &self.shards[farmhash::fingerprint64(row) as usize % SHARDS]
+        let shards = self.shards();
+        &shards[farmhash::fingerprint64(row) as usize % shards.len()]
+    }
+
+    fn shards(&self) -> &[Mutex<Shard>] {
+        self.shards.get_or_init(|| {
+            let count = (self.max_bytes.load(Ordering::Relaxed) / MIN_SHARD_BYTES).clamp(1, MAX_SHARDS);
+            (0..count).map(|_| Mutex::default()).collect()
+        })
     }
 }
 
@@ -175,6 +183,15 @@ mod tests {
         }
         let kept = (0..20_000).filter(|number| cache.get(&tenant, &row(*number)).is_some()).count();
         assert!((500..=1100).contains(&kept), "{kept}");
+    }
+
+    #[test]
+    fn a_tiny_cache_keeps_only_its_last_rows() {
+        let (cache, tenant) = (VersionCache::new(), CacheTenant::default());
+        cache.set_max_bytes(2 << 10);
+        (0..20).for_each(|number| fill(&cache, &tenant, number));
+        let kept = (0..20).filter(|number| cache.get(&tenant, &row(*number)).is_some());
+        assert_eq!(Vec::from_iter(kept), [18, 19]);
     }
 
     #[test]

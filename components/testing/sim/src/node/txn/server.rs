@@ -73,7 +73,7 @@ impl Unattached {
         shared.state.lock().metrics.push(metrics.clone());
         let (mvcc, queue) = Mvcc::with_bounds(metrics, shared.mix.lock_bounds);
         mvcc.set_journal_bounds(shared.state.lock().watchers.journal_bounds);
-        // The simulated keys are few. So each second store has a cache of versions with one key in each shard (N8).
+        // The simulated keys are few. So each second store has a cache of versions for two or three of them (N8).
         if life.cell.store.0.is_multiple_of(2) {
             mvcc.set_version_cache_bytes(1 << 10);
         }
