@@ -86,7 +86,7 @@ pub fn run(args: &CoordinatorArgs) -> Result<(), Failure> {
     let recover_from = args.recover_from.clone();
     let recover_from = recover_from.map(|addresses| RecoverFrom { addresses, incomplete: args.recover_incomplete });
     let observed = Observed {
-        failure: CoordinatorNode::failure,
+        failures: CoordinatorNode::failures,
         has_caught_up: |_| true,
         greeting: greeting::of_coordinator,
         remedies: |setback, config| setback.remedies(&config.coordinator.data_dir, Survivors::Stores),

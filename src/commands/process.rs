@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 use std::future::pending;
-use std::pin::pin;
 use std::time::Duration;
 
 use observe::Logging;
@@ -10,8 +9,8 @@ use runtime::spawn::{Spawner, ThreadSpawner};
 use server::config::Config;
 use server::{NodeError, Setback};
 use slog::error;
-use tokio::sync::oneshot;
-use tokio::time::{interval, sleep, timeout};
+use tokio::sync::{oneshot, watch};
+use tokio::time::{sleep, timeout};
 use types::{ErrorCode, Remedy};
 
 use super::signals::Signals;
@@ -21,9 +20,6 @@ use crate::waiting::poll;
 /// How long a start goes on after the process was asked to end, so that a node that is about to serve stops gracefully.
 const START_GRACE: Duration = Duration::from_secs(1);
 
-/// How often the process checks whether the node has failed.
-const FAILURE_LOOK: Duration = Duration::from_millis(100);
-
 /// The greeting waits at least so long after the start, so that it stands behind the lines of the log.
 const GREETING_PAUSE: Duration = Duration::from_millis(300);
 
@@ -32,8 +28,8 @@ const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What the process needs to know of its node.
 pub struct Observed<N> {
-    /// Why the node cannot go on, if it cannot.
-    pub failure: fn(&N) -> Option<String>,
+    /// Gets the reason when the node cannot go on.
+    pub failures: fn(&N) -> watch::Receiver<Option<String>>,
     /// Whether its start is over.
     pub has_caught_up: fn(&N) -> bool,
     /// The line that says how to connect.
@@ -113,17 +109,12 @@ fn run_started<N: Send + 'static>(
         }
         Some(Err(_)) => return Err(Failure::failed("the start panicked: see above", ErrorCode("RY-CLI-005"))),
     };
+    let mut failures = (observed.failures)(&node);
     let end = waiting.block_on(async {
-        let mut look = interval(FAILURE_LOOK);
-        let mut greet = pin!(greet(&node, observed));
-        loop {
-            tokio::select! {
-                name = signals.wait() => break NodeEnd::Signal(name),
-                _ = look.tick() => if let Some(reason) = (observed.failure)(&node) {
-                    break NodeEnd::Failed(reason);
-                },
-                never = &mut greet => match never {},
-            }
+        tokio::select! {
+            name = signals.wait() => NodeEnd::Signal(name),
+            Ok(reason) = failures.wait_for(Option::is_some) => NodeEnd::Failed(reason.clone().unwrap_or_default()),
+            never = greet(&node, observed) => match never {},
         }
     });
     Ok(Some((node, end)))

@@ -94,7 +94,7 @@ pub fn run(args: &ServerArgs) -> Result<(), Failure> {
     }
     server::process::memory::watch(config.server.memory_usage_limit).map_err(NodeError::Runtime)?;
     let observed = Observed {
-        failure: StoreNode::failure,
+        failures: StoreNode::failures,
         has_caught_up: StoreNode::has_caught_up,
         greeting: greeting::of_store,
         remedies,

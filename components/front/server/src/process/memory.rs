@@ -6,22 +6,27 @@
 use std::time::Duration;
 use std::{fs, io, thread};
 
-/// The time between two looks at a process that has more than a quarter of its budget, and at a smaller one.
-const SHORT_PAUSE: Duration = Duration::from_millis(20);
-const LONG_PAUSE: Duration = Duration::from_millis(200);
+/// The bounds of the time between two looks.
+const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
+const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+/// The most bytes by which a process is expected to grow in a millisecond.
+const GROWTH_BYTES_PER_MS: u64 = 4 << 20;
 
 /// Watches the process until it ends.
 ///
 /// # Errors
 /// The system has no thread for that.
 pub fn watch(budget_bytes: u64) -> io::Result<()> {
+    let threshold = budget_bytes / 3 * 2;
     let watch = move || {
         loop {
             let resident = resident_bytes().unwrap_or(0);
-            if resident > budget_bytes / 3 * 2 {
+            if resident > threshold {
                 return_freed_pages();
             }
-            thread::park_timeout(if resident > budget_bytes / 4 { SHORT_PAUSE } else { LONG_PAUSE });
+            // Look again before the process can have reached the threshold.
+            let pause = Duration::from_millis(threshold.saturating_sub(resident) / GROWTH_BYTES_PER_MS);
+            thread::park_timeout(pause.clamp(SHORTEST_PAUSE, LONGEST_PAUSE));
         }
     };
     thread::Builder::new().name("memory".to_owned()).spawn(watch).map(drop)

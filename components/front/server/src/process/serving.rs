@@ -189,7 +189,7 @@ impl<R> ServingNode<R> {
     }
 
     /// Tells when it cannot go on.
-    pub(crate) fn failures(&self) -> watch::Receiver<Option<String>> {
+    pub fn failures(&self) -> watch::Receiver<Option<String>> {
         self.started.failed.clone()
     }
 

@@ -13,8 +13,8 @@ use types::{SafePoints, Timestamp};
 use super::bridge::Bridge;
 use super::relay::Relay;
 
-/// Takes timestamps directly from the coordinator in this process, while that one leads. All other requests use the
-/// store's gRPC client of the coordinator.
+/// Takes timestamps and safe points directly from the coordinator in this process, while that one leads. All other
+/// requests use the store's gRPC client of the coordinator.
 pub struct StoreOracle {
     bridge: Bridge,
     pd: PdClient,
@@ -25,12 +25,16 @@ impl StoreOracle {
     pub fn new(bridge: Bridge, pd: PdClient) -> Self {
         Self { bridge, pd }
     }
+
+    /// This is only a hint. The coordinator confirms its leadership for each request (C5).
+    fn leads(&self) -> bool {
+        self.bridge.relay().is_some_and(Relay::leads)
+    }
 }
 
 impl Oracle for StoreOracle {
     fn timestamps(&self, count: u32) -> Reply<Timestamp> {
-        // This check is only a hint. The coordinator confirms its leadership for each request (C5).
-        if !self.bridge.relay().is_some_and(Relay::leads) {
+        if !self.leads() {
             return Oracle::timestamps(&self.pd, count);
         }
         let bridge = self.bridge.clone();
@@ -49,7 +53,17 @@ impl Oracle for StoreOracle {
     }
 
     fn safe_points(&self) -> Reply<SafePoints> {
-        Oracle::safe_points(&self.pd)
+        if !self.leads() {
+            return Oracle::safe_points(&self.pd);
+        }
+        let bridge = self.bridge.clone();
+        let pd = self.pd.clone();
+        Box::pin(async move {
+            match bridge.safe_points().await {
+                Ok(points) => Ok(points),
+                Err(_) => Oracle::safe_points(&pd).await,
+            }
+        })
     }
 
     fn advance(&self, to: SafePoints) -> Reply<SafePoints> {
