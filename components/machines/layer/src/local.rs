@@ -58,6 +58,12 @@ pub trait Local: Send + Sync {
     /// drops them.
     fn run(&self, is_long: bool, job: Box<dyn FnOnce() + Send>);
 
+    /// Does a short job within this call, unless this thread is a poller or its reads are slow (V8). Then a read worker
+    /// does the job.
+    fn run_here(&self, job: Box<dyn FnOnce() + Send>) {
+        self.run(false, job);
+    }
+
     /// The range of the store's region that holds a stored key.
     fn region_at(&self, key: &[u8]) -> Option<KeyRange>;
 

@@ -55,6 +55,12 @@ impl Local for LocalStore {
         }
     }
 
+    fn run_here(&self, job: Box<dyn FnOnce() + Send>) {
+        if let Some(layers) = self.0.upgrade() {
+            layers.reads.run_here(1, job);
+        }
+    }
+
     fn region_at(&self, key: &[u8]) -> Option<KeyRange> {
         Some(self.0.upgrade()?.regions.table().at(key)?.descriptor.range.clone())
     }

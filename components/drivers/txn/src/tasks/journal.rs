@@ -4,8 +4,7 @@
 //! A watch sends two requests. `News` subscribes to a range, or waits until the range may have a new version. `Poll`
 //! returns the changes of a range, with a resolved ts.
 //!
-//! The logic is in `mvcc`, and runs on the read workers. The tasks here only do the waiting: for the TSO, for locks,
-//! and for new versions.
+//! The logic is in `mvcc`. The tasks here only do the waiting: for the TSO, for locks, and for new versions.
 
 use std::time::Duration;
 

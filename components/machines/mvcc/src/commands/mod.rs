@@ -47,6 +47,7 @@ use self::at_replica::AtReplica;
 pub use self::pessimistic::LOCKS_ONCE_SOURCE;
 pub use self::progress::CommandProgress;
 use crate::context::{Context, Evaluated, Stop, TASK_PAUSE};
+use crate::journal::Worker;
 use crate::lock_table::Keep;
 use crate::message::{Answer, Request};
 use crate::state::Mvcc;
@@ -158,7 +159,7 @@ impl Layer for Mvcc {
                 self.queue(LayerTask::Serve(Box::new(StoreCall { request, room, responder })));
             }
             Request::Get(get) if whole_store::wants_last_known(&get) => {
-                drop(self.journal().run(false, move |_, store| {
+                drop(self.journal().run(Worker::Quick, move |_, store| {
                     responder.respond(
                         whole_store::last_known(&**store, &get.key, room).map(Answer::Get).map_err(Into::into),
                     );

@@ -121,6 +121,10 @@ impl Index {
         self.versions.range((start, Unbounded))
     }
 
+    pub(super) fn lock_count(&self) -> usize {
+        self.locks.len()
+    }
+
     /// Returns the locks of a range, sorted by their rows.
     pub(crate) fn locks(&self, range: &KeyRange) -> impl Iterator<Item = (&Bytes, &LockHead)> {
         self.locks.range::<[u8], _>(bounds(range)).filter_map(|(row, head)| Some((row, head.as_ref()?)))

@@ -6,7 +6,7 @@
 //! poll reads only `k`. The journal's table of locks tells how far the resolved ts can advance.
 //!
 //! The *tap*, an observer of apply, fills a [queue](queue::Queue). Read workers move the queue into the
-//! [index](index::Index), and serve the requests of watches from there. A *row* is one encoded user key. A newly
+//! [index](index::Index), and the requests of watches are served from there. A *row* is one encoded user key. A newly
 //! watched range must *begin*: its locks are scanned, and it gets a new timestamp, its *since*, above which the journal
 //! is complete. The *cover* is the set of ranges for which the store has a valid leader lease. Each change of that set
 //! raises the cover's *number*.
@@ -14,8 +14,8 @@
 //!
 //! Invariants:
 //! - Without a subscription, the store has no tap, tracks no cover, and keeps no memory here.
-//! - Only read workers take the journal's mutex, and they read no data under it. Apply takes only the mutex of the
-//!   queue.
+//! - Nobody reads data under the journal's mutex. Apply takes only the mutex of the queue, and the thread of a request
+//!   takes the journal's mutex only while it has little work there.
 //! - A single background task, the *upkeep task*, lets ranges begin. It scans their locks first, and asks the TSO
 //!   afterwards. No other task scans meanwhile, so each range gets a *since* that was requested after its scan.
 //!
@@ -52,6 +52,22 @@ use crate::key;
 /// About the most entries that one search for the versions of a range visits. The list is sorted by timestamp, so the
 /// search also passes the versions of all other ranges.
 pub(crate) const MAX_VISITED_VERSIONS: usize = 64 << 10;
+
+/// The thread of a request uses the journal only while that has at most so many subscriptions, locks and queued
+/// changes together. Such a thread also carries the messages of raft, so its jobs must be short (V8).
+const FEW_ENTRIES: usize = 64;
+
+/// The thread that does a job of the journal.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Worker {
+    /// The thread of the request, which saves two switches between threads. A quick worker takes its place while the
+    /// journal is busy.
+    Caller,
+    /// A worker for quick reads.
+    Quick,
+    /// A worker for long reads.
+    Long,
+}
 
 /// The time and a random number for a request to the journal, which has no clock and no random source of its own.
 #[derive(Clone, Copy, Debug)]
@@ -123,23 +139,35 @@ impl Journal {
         self.0.state.lock().bounds = bounds;
     }
 
-    /// Runs a job on a read worker. The returned receiver is canceled if the store stops, or if no store is attached.
+    /// Runs a job. The returned receiver is canceled if the store stops, or if no store is attached.
     pub(crate) fn run<T: Send + 'static>(
         &self,
-        is_long: bool,
+        worker: Worker,
         job: impl FnOnce(&Self, &Arc<dyn Local>) -> T + Send + 'static,
     ) -> oneshot::Receiver<T> {
         let (sender, receiver) = oneshot::channel();
         if let Some(store) = self.store() {
             let journal = self.clone();
             let own = Arc::clone(store);
-            store.run(is_long, Box::new(move || drop(sender.send(job(&journal, &own)))));
+            let job = Box::new(move || drop(sender.send(job(&journal, &own))));
+            if worker == Worker::Caller && self.is_quiet() {
+                store.run_here(job);
+            } else {
+                store.run(worker == Worker::Long, job);
+            }
         }
         receiver
     }
 
-    /// Subscribes a range, which must not be empty, and then runs `work` under the journal's mutex. Only read workers
-    /// may call this.
+    /// Returns whether a job would get the mutex at once, and would find few entries to look through.
+    fn is_quiet(&self) -> bool {
+        let entries = |active: &Active| active.subscriptions.len() + active.index.lock_count() + active.queue.len();
+        let state = self.0.state.try_lock();
+        state.is_some_and(|state| state.active.as_ref().is_some_and(|active| entries(active) <= FEW_ENTRIES))
+    }
+
+    /// Subscribes a range, which must not be empty, and then runs `work` under the journal's mutex. Only a job of
+    /// [`run`](Self::run) may call this.
     pub(crate) fn visit<T>(
         &self,
         store: &Arc<dyn Local>,
@@ -156,7 +184,7 @@ impl Journal {
 
     /// Subscribes a range, and answers whether the range has begun.
     pub(crate) fn subscribe(&self, range: KeyRange, visit: Visit) -> oneshot::Receiver<Subscribed> {
-        self.run(false, move |journal, store| {
+        self.run(Worker::Quick, move |journal, store| {
             let beginning = journal.visit(store, &range, visit, |active| {
                 let is_beginning = !active.index.select(&range, Part::is_beginning).is_empty();
                 if is_beginning { Some(active.subscriptions.get(&range).change()) } else { None }
@@ -172,8 +200,8 @@ impl Journal {
         after: Timestamp,
         visit: Visit,
     ) -> oneshot::Receiver<oneshot::Receiver<Timestamp>> {
-        self.run(false, move |journal, store| {
-            journal.visit(store, &range, visit, |active| active.subscriptions.get(&range).news(after))
+        self.run(Worker::Caller, move |journal, store| {
+            journal.visit(store, &range, visit, |active| active.subscriptions.news(&range, after))
         })
     }
 
@@ -229,6 +257,12 @@ impl Journal {
         if state.active.as_ref().is_some_and(|active| active.index.needs_scan) {
             state.keeper = None;
         }
+        let news = state.active.as_mut().map(|active| active.subscriptions.take_due_news());
+        // A request that gets news polls at once, and should find the mutex free.
+        drop(state);
+        for (waiter, newest) in news.into_iter().flatten() {
+            let _ = waiter.send(newest);
+        }
         result
     }
 
@@ -237,7 +271,7 @@ impl Journal {
         let shared = Arc::downgrade(&self.0);
         let announce = move || {
             if let Some(journal) = shared.upgrade().map(Self) {
-                drop(journal.run(false, |journal, _| journal.with_active(Active::drain)));
+                drop(journal.run(Worker::Quick, |journal, _| journal.with_active(Active::drain)));
             }
         };
         Active {

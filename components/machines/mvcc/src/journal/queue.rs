@@ -91,6 +91,10 @@ impl Queue {
         self.inner.lock().watched.set(range, is_watched);
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.inner.lock().waiting.items.len()
+    }
+
     pub(super) fn take(&self) -> Taken {
         let taken = std::mem::take(&mut self.inner.lock().waiting);
         self.metrics.journal_bytes[JournalPart::Queue].set(taken.bytes as i64);

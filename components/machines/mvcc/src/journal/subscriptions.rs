@@ -42,15 +42,6 @@ pub(crate) struct Subscription {
 }
 
 impl Subscription {
-    /// Returns a receiver that gets [`newest`](Self::newest) as soon as that timestamp lies above `after`.
-    pub(super) fn news(&mut self, after: Timestamp) -> oneshot::Receiver<Timestamp> {
-        let (sender, receiver) = oneshot::channel();
-        self.awaits_news.retain(|(_, waiter)| !waiter.is_canceled());
-        self.awaits_news.push((after, sender));
-        self.raise(self.newest);
-        receiver
-    }
-
     /// Returns a receiver that completes when a lock of the range changes, or when the journal loses or regains a part
     /// of the range. The receiver completes with an error, because its sender is dropped.
     pub(crate) fn change(&mut self) -> oneshot::Receiver<()> {
@@ -63,13 +54,15 @@ impl Subscription {
         self.promise = self.promise.max((resolved, cover_number));
     }
 
-    fn raise(&mut self, to: Timestamp) {
+    fn raise(&mut self, to: Timestamp, due_news: &mut DueNews) {
         self.newest = self.newest.max(to);
-        for (_, waiter) in self.awaits_news.extract_if(.., |(after, _)| *after < self.newest) {
-            let _ = waiter.send(self.newest);
-        }
+        let due = self.awaits_news.extract_if(.., |(after, _)| *after < self.newest);
+        due_news.extend(due.map(|(_, waiter)| (waiter, self.newest)));
     }
 }
+
+/// The requests whose wait for news is over, each with the timestamp that it gets.
+type DueNews = Vec<(oneshot::Sender<Timestamp>, Timestamp)>;
 
 #[derive(Default)]
 pub(crate) struct Subscriptions {
@@ -78,6 +71,7 @@ pub(crate) struct Subscriptions {
     newest: Timestamp,
     /// The number of alarms for late versions so far.
     pub(crate) alarms: u64,
+    due_news: DueNews,
 }
 
 impl Subscriptions {
@@ -87,6 +81,24 @@ impl Subscriptions {
 
     pub(crate) fn get(&mut self, range: &KeyRange) -> &mut Subscription {
         self.all.get_mut(&(range.start.clone(), range.end.clone())).expect("each request subscribes its range first")
+    }
+
+    /// Returns a receiver that gets the range's [`newest`](Subscription::newest) once that lies above `after`.
+    pub(super) fn news(&mut self, range: &KeyRange, after: Timestamp) -> oneshot::Receiver<Timestamp> {
+        let (sender, receiver) = oneshot::channel();
+        let own = self.get(range);
+        if own.newest > after {
+            let _ = sender.send(own.newest);
+        } else {
+            own.awaits_news.retain(|(_, waiter)| !waiter.is_canceled());
+            own.awaits_news.push((after, sender));
+        }
+        receiver
+    }
+
+    /// Takes the news that the changes since the last call have brought. The caller must send them.
+    pub(super) fn take_due_news(&mut self) -> DueNews {
+        std::mem::take(&mut self.due_news)
     }
 
     /// Notes a use of a range. Returns whether its subscription is new.
@@ -146,7 +158,7 @@ impl Subscriptions {
                 own.late = Some((self.alarms, late.clone()));
             }
             self.newest = self.newest.max(newest);
-            own.raise(newest);
+            own.raise(newest, &mut self.due_news);
         }
         self.alarms - before
     }
@@ -161,7 +173,7 @@ impl Subscriptions {
         let parts: KeySet = parts.iter().cloned().collect();
         for own in self.all.values_mut().filter(|own| parts.overlaps(&own.range)) {
             own.awaits_change.clear();
-            own.raise(since);
+            own.raise(since, &mut self.due_news);
         }
     }
 }

@@ -15,9 +15,9 @@ use observe::metrics::txn::JournalPart;
 use types::range::copied;
 use types::{ColumnFamily, Instant, KeyRange, Timestamp};
 
-use super::Journal;
 use super::index::Part;
 use super::queue::holding_head;
+use super::{Journal, Worker};
 use crate::record::LockHead;
 
 /// The most ranges that one job scans, so that the job does not hold a read worker for long.
@@ -38,7 +38,7 @@ pub enum Upkeep {
 impl Journal {
     /// Reads the locks of some ranges that must begin, and answers what the task does next.
     pub(crate) fn scan(&self) -> oneshot::Receiver<Upkeep> {
-        self.run(true, |journal, store| {
+        self.run(Worker::Long, |journal, store| {
             let mut room = MAX_SCANNED_BYTES;
             for range in journal.with_active(super::Active::choose_ranges).unwrap_or_default() {
                 journal.scan_range(&**store, &range, &mut room);
@@ -81,7 +81,7 @@ impl Journal {
 
     /// Gives the scanned ranges their *since*.
     pub(crate) fn begin(&self, since: Timestamp) -> oneshot::Receiver<()> {
-        self.run(false, move |journal, _| {
+        self.run(Worker::Quick, move |journal, _| {
             journal.with_active(|active| {
                 // While the TSO request was under way, the journal may have added a newer version, and dropped it for
                 // lack of memory. The journal is then complete only above that version.
@@ -95,7 +95,7 @@ impl Journal {
     /// Ends the subscriptions that were not used for `life_time`, and drops the versions at or below `safe_point`,
     /// which no watch can ask for. Ranges whose locks did not fit into the table try to begin again.
     pub(crate) fn expire(&self, now: Instant, life_time: Duration, safe_point: Timestamp) -> oneshot::Receiver<()> {
-        self.run(true, move |journal, _| {
+        self.run(Worker::Long, move |journal, _| {
             journal.with_state(|state| {
                 let Some(active) = &mut state.active else { return };
                 let free = active.subscriptions.end_unused(|used| now.since(used) > life_time);

@@ -9,8 +9,8 @@
 //! *cover* is the set of ranges for which the store has a valid leader lease, and an answer holds only for these. A
 //! *pending* prewrite has computed its commit timestamp, and is not applied yet. A *row* is an encoded key.
 //!
-//! This crate has the steps of these requests, and each step runs on a read worker. The store's tasks call the steps,
-//! and add the TSO requests and the timers.
+//! This crate has the steps of these requests, and runs the longer ones on a read worker. The store's tasks call the
+//! steps, and add the TSO requests and the timers.
 //!
 //! Reading order: `resolve`, `answer`, this file.
 
@@ -27,11 +27,13 @@ use types::{Instant, KeyRange, RequestError, Timestamp};
 
 use self::resolve::{Resolution, Round};
 use crate::feed_reads::MAX_PUSHED;
-use crate::journal::{JournalBounds, Subscribed, Upkeep, Visit};
+use crate::journal::{JournalBounds, Subscribed, Upkeep, Visit, Worker};
 use crate::key;
 use crate::limits::MAX_KEY_BYTES;
 use crate::state::Mvcc;
 
+/// The thread of a request reads an answer of at most so many versions itself.
+const FEW_VERSIONS: usize = 16;
 /// An answer with more versions is read by a worker for long reads.
 const QUICK_VERSIONS: usize = 256;
 
@@ -95,8 +97,8 @@ impl Poll {
     }
 }
 
-/// These functions run on a read worker. The receiver that each returns is canceled if the store stops, or if the layer
-/// has no store.
+/// These functions may run on a read worker. The receiver that each returns is canceled if the store stops, or if the
+/// layer has no store.
 impl Mvcc {
     /// Sets the bounds of the journal. Call it before the first watch.
     pub fn set_journal_bounds(&self, bounds: JournalBounds) {
@@ -124,19 +126,25 @@ impl Mvcc {
     pub fn poll(&self, mut poll: Box<Poll>, closed: Timestamp, may_wait: bool) -> oneshot::Receiver<Polled> {
         let (sender, receiver) = oneshot::channel();
         let mvcc = self.clone();
-        drop(self.journal().run(false, move |journal, store| {
+        // The first poll of a watch has no token, and may have to visit each region that the store leads.
+        let worker = if poll.round.request.token.is_empty() { Worker::Quick } else { Worker::Caller };
+        drop(self.journal().run(worker, move |journal, store| {
             let polled = match poll.round.resolve(&mvcc, store, closed, may_wait) {
                 Resolution::NeedsSafePoints => Polled::NeedsSafePoints(poll),
                 Resolution::Held(changes) => Polled::Held(poll, changes),
                 Resolution::Refused(error) => Polled::Answer(Err(error)),
                 Resolution::Resolved(resolved) => {
-                    let is_long = resolved.versions.len() > QUICK_VERSIONS;
+                    let count = resolved.versions.len();
                     let read = move |store: &dyn Local| {
                         let Poll { round, room } = *poll;
                         let answer = answer::read(&mvcc, &round, *resolved, room);
                         drop(sender.send(Polled::Answer(answer.map_err(|error| round.refusal(store, error)))));
                     };
-                    return if is_long { drop(journal.run(true, |_, store| read(&**store))) } else { read(&**store) };
+                    if count <= FEW_VERSIONS {
+                        return read(&**store);
+                    }
+                    let worker = if count > QUICK_VERSIONS { Worker::Long } else { Worker::Quick };
+                    return drop(journal.run(worker, |_, store| read(&**store)));
                 }
             };
             drop(sender.send(polled));

@@ -65,6 +65,10 @@ impl Local for Store {
         self.jobs.lock().push_back(job);
     }
 
+    fn run_here(&self, job: Job) {
+        job();
+    }
+
     fn region_at(&self, key: &[u8]) -> Option<KeyRange> {
         [left(), right()].into_iter().find(|range| range.contains(key))
     }
@@ -108,11 +112,11 @@ impl Store {
     /// Runs the waiting jobs, the newest first, until `result` is ready, and returns that result.
     fn first<T>(&self, mut result: oneshot::Receiver<T>) -> T {
         loop {
-            let job = self.jobs.lock().pop_back().unwrap();
-            job();
             if let Some(result) = result.try_recv().unwrap() {
                 return result;
             }
+            let job = self.jobs.lock().pop_back().unwrap();
+            job();
         }
     }
 
@@ -465,6 +469,27 @@ fn news_come_for_a_version_in_the_range() {
     watched.store.pass_tap();
     watched.store.work();
     assert_eq!(news.try_recv(), Ok(Some(Timestamp(24))));
+}
+
+#[test]
+fn only_a_short_poll_of_a_quiet_journal_needs_no_worker() {
+    let needs_worker = |watched: &Watched, after_ts| {
+        watched.store.work();
+        let request = PollRequest { after_ts, token: watched.token.clone(), ..PollRequest::default() };
+        let poll = Poll::new(request, Box::new(|_| Ok(())), VISIT).unwrap();
+        watched.mvcc.poll(poll, Timestamp(100), false).try_recv().unwrap().is_none()
+    };
+    let mut watched = Watched::new();
+    watched.write_many("a", 0..1, 11, 12);
+    watched.write_many("b", 0..16, 13, 14);
+    assert!(needs_worker(&watched, 14), "the first poll");
+    watched.poll(14, 100);
+    assert!(!needs_worker(&watched, 12));
+    assert!(needs_worker(&watched, 11), "17 versions");
+    (0..63).for_each(|number| watched.lock(&format!("c{number}"), 101 + number, 0));
+    assert!(!needs_worker(&watched, 14));
+    watched.lock("d", 200, 0);
+    assert!(needs_worker(&watched, 14), "a subscription and 64 locks");
 }
 
 #[test]
