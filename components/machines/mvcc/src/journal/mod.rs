@@ -53,15 +53,14 @@ use crate::key;
 /// search also passes the versions of all other ranges.
 pub(crate) const MAX_VISITED_VERSIONS: usize = 64 << 10;
 
-/// The thread of a request uses the journal only while that has at most so many subscriptions, locks and queued
-/// changes together. Such a thread also carries the messages of raft, so its jobs must be short (V8).
-const FEW_ENTRIES: usize = 64;
+/// The most entries that the thread of a request looks through in the journal. Such a thread also carries the messages
+/// of raft, so its jobs must be short (V8).
+pub(crate) const FEW_ENTRIES: usize = 64;
 
 /// The thread that does a job of the journal.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Worker {
-    /// The thread of the request, which saves two switches between threads. A quick worker takes its place while the
-    /// journal is busy.
+    /// The thread of the request, which saves two switches between threads.
     Caller,
     /// A worker for quick reads.
     Quick,
@@ -150,20 +149,24 @@ impl Journal {
             let journal = self.clone();
             let own = Arc::clone(store);
             let job = Box::new(move || drop(sender.send(job(&journal, &own))));
-            if worker == Worker::Caller && self.is_quiet() {
-                store.run_here(job);
-            } else {
-                store.run(worker == Worker::Long, job);
+            match worker {
+                Worker::Caller => store.run_here(job),
+                Worker::Quick | Worker::Long => store.run(worker == Worker::Long, job),
             }
         }
         receiver
     }
 
-    /// Returns whether a job would get the mutex at once, and would find few entries to look through.
-    fn is_quiet(&self) -> bool {
-        let entries = |active: &Active| active.subscriptions.len() + active.index.lock_count() + active.queue.len();
-        let state = self.0.state.try_lock();
-        state.is_some_and(|state| state.active.as_ref().is_some_and(|active| entries(active) <= FEW_ENTRIES))
+    /// Chooses the thread for the job of a request, and never waits. That is the caller's own thread if the mutexes are
+    /// free, and the job looks through few entries. Each job may pass the subscriptions, the locks and the queue.
+    /// `own_entries` counts the further entries of this job, or returns `None` if they may be many.
+    pub(crate) fn worker_for(&self, own_entries: impl FnOnce(&Active) -> Option<usize>) -> Worker {
+        let entries = self.0.state.try_lock().and_then(|state| {
+            let active = state.active.as_ref()?;
+            let common = active.subscriptions.len() + active.index.lock_count() + active.queue.len_unless_busy()?;
+            Some(common + own_entries(active)?)
+        });
+        if entries.is_some_and(|entries| entries <= FEW_ENTRIES) { Worker::Caller } else { Worker::Quick }
     }
 
     /// Subscribes a range, which must not be empty, and then runs `work` under the journal's mutex. Only a job of
@@ -200,7 +203,7 @@ impl Journal {
         after: Timestamp,
         visit: Visit,
     ) -> oneshot::Receiver<oneshot::Receiver<Timestamp>> {
-        self.run(Worker::Caller, move |journal, store| {
+        self.run(self.worker_for(|_| Some(0)), move |journal, store| {
             journal.visit(store, &range, visit, |active| active.subscriptions.news(&range, after))
         })
     }

@@ -91,8 +91,9 @@ impl Queue {
         self.inner.lock().watched.set(range, is_watched);
     }
 
-    pub(super) fn len(&self) -> usize {
-        self.inner.lock().waiting.items.len()
+    /// Returns the number of waiting changes, or `None` while apply adds a batch.
+    pub(super) fn len_unless_busy(&self) -> Option<usize> {
+        self.inner.try_lock().map(|inner| inner.waiting.items.len())
     }
 
     pub(super) fn take(&self) -> Taken {

@@ -32,8 +32,6 @@ use crate::key;
 use crate::limits::MAX_KEY_BYTES;
 use crate::state::Mvcc;
 
-/// The thread of a request reads an answer of at most so many versions itself.
-const FEW_VERSIONS: usize = 16;
 /// An answer with more versions is read by a worker for long reads.
 const QUICK_VERSIONS: usize = 256;
 
@@ -126,25 +124,24 @@ impl Mvcc {
     pub fn poll(&self, mut poll: Box<Poll>, closed: Timestamp, may_wait: bool) -> oneshot::Receiver<Polled> {
         let (sender, receiver) = oneshot::channel();
         let mvcc = self.clone();
-        // The first poll of a watch has no token, and may have to visit each region that the store leads.
-        let worker = if poll.round.request.token.is_empty() { Worker::Quick } else { Worker::Caller };
+        let worker = self.journal().worker_for(|active| poll.round.few_versions(active));
         drop(self.journal().run(worker, move |journal, store| {
             let polled = match poll.round.resolve(&mvcc, store, closed, may_wait) {
                 Resolution::NeedsSafePoints => Polled::NeedsSafePoints(poll),
                 Resolution::Held(changes) => Polled::Held(poll, changes),
                 Resolution::Refused(error) => Polled::Answer(Err(error)),
                 Resolution::Resolved(resolved) => {
-                    let count = resolved.versions.len();
+                    let is_long = resolved.versions.len() > QUICK_VERSIONS;
                     let read = move |store: &dyn Local| {
                         let Poll { round, room } = *poll;
                         let answer = answer::read(&mvcc, &round, *resolved, room);
                         drop(sender.send(Polled::Answer(answer.map_err(|error| round.refusal(store, error)))));
                     };
-                    if count <= FEW_VERSIONS {
-                        return read(&**store);
-                    }
-                    let worker = if count > QUICK_VERSIONS { Worker::Long } else { Worker::Quick };
-                    return drop(journal.run(worker, |_, store| read(&**store)));
+                    return if is_long {
+                        drop(journal.run(Worker::Long, |_, store| read(&**store)))
+                    } else {
+                        read(&**store)
+                    };
                 }
             };
             drop(sender.send(polled));

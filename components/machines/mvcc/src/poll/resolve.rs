@@ -23,7 +23,7 @@ use proto::txn::{Change, PollRequest, PollResponse, Position};
 use types::{KeyRange, RequestError, Timestamp, planted};
 
 use crate::feed_reads::Holders;
-use crate::journal::{Active, Listed, MAX_VISITED_VERSIONS, Recent, Visit};
+use crate::journal::{Active, FEW_ENTRIES, Listed, MAX_VISITED_VERSIONS, Recent, Visit};
 use crate::key;
 use crate::state::Mvcc;
 use crate::versions::plain;
@@ -100,6 +100,14 @@ impl Round {
         Some(self.request.max_bytes as usize)
             .filter(|bytes| (1..MAX_ANSWER_BYTES).contains(bytes))
             .unwrap_or(MAX_ANSWER_BYTES)
+    }
+
+    /// Returns how many versions of all ranges the request would pass, if these are few. Also returns `None` if the
+    /// watch does not know the present cover, because the answer may then have to list each region of the store.
+    pub(super) fn few_versions(&self, active: &Active) -> Option<usize> {
+        let (known, _) = Token::read(&self.request.token, active);
+        let count = active.index.versions(self.needed(), None).take(FEW_ENTRIES).count();
+        (known > 0 && known == active.cover.number() && count < FEW_ENTRIES).then_some(count)
     }
 
     pub(super) fn resolve(

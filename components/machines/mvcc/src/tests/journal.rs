@@ -481,15 +481,21 @@ fn only_a_short_poll_of_a_quiet_journal_needs_no_worker() {
     };
     let mut watched = Watched::new();
     watched.write_many("a", 0..1, 11, 12);
-    watched.write_many("b", 0..16, 13, 14);
+    watched.write_many("b", 0..63, 13, 14);
     assert!(needs_worker(&watched, 14), "the first poll");
     watched.poll(14, 100);
     assert!(!needs_worker(&watched, 12));
-    assert!(needs_worker(&watched, 11), "17 versions");
+    assert!(needs_worker(&watched, 11), "a subscription and 64 versions");
     (0..63).for_each(|number| watched.lock(&format!("c{number}"), 101 + number, 0));
     assert!(!needs_worker(&watched, 14));
     watched.lock("d", 200, 0);
     assert!(needs_worker(&watched, 14), "a subscription and 64 locks");
+
+    let mut restarted = Watched::new();
+    restarted.poll(14, 100);
+    assert!(!needs_worker(&restarted, 14));
+    restarted.token = Bytes::from([&[1; 8], &restarted.token[8..]].concat());
+    assert!(needs_worker(&restarted, 14), "the token of another journal");
 }
 
 #[test]

@@ -133,7 +133,7 @@ pub(super) fn a_poll_overtakes_the_tap(stage: &mut StagedCluster<'_>) -> Played 
     stage.stall_apply();
     stage.start(one_phase("a", start_ts))?;
     stage.stall_workers(SECOND);
-    // A poll without a token goes to a worker even while the journal is quiet.
+    // A poll without a token never runs in the thread of its request.
     reader.token.clear();
     let answer = reader.poll(stage)?;
     require(answer.changes.len() == 1, "a poll must have the commit", answer)
