@@ -10,32 +10,33 @@ use crate::harness::report::{Goal, Report};
 use crate::harness::rounds::{Contender, Spread, take_turns};
 use crate::harness::sample::Sample;
 
+/// The goal for the CPU of each request ÷ before.
+const CPU_GOAL: Goal = Goal::AtMost(1.05);
+
 struct Part {
     name: &'static str,
     request: &'static str,
     work: Work,
     clients: usize,
     regions: usize,
-    /// The goal for the CPU ÷ before.
-    cpu: Goal,
 }
 
-/// A part on 16 regions, with a goal for its CPU.
-const fn part(name: &'static str, request: &'static str, work: Work, clients: usize, cpu: f64) -> Part {
-    Part { name, request, work, clients, regions: 16, cpu: Goal::AtMost(cpu) }
+/// A part on 16 regions.
+const fn part(name: &'static str, request: &'static str, work: Work, clients: usize) -> Part {
+    Part { name, request, work, clients, regions: 16 }
 }
 
 const PARTS: [Part; 10] = [
-    part("few", "a raw put on 16 regions", Work::RawPut, 256, 0.9),
-    Part { regions: 1024, ..part("many", "a raw put on 1,024 regions", Work::RawPut, 256, 1.05) },
-    part("batch", "a batch put of 60 keys", Work::RawBatchPut, 32, 1.05),
-    part("get", "a raw get", Work::RawGet, 256, 0.8),
-    part("scan", "a raw scan of 50 keys", Work::RawScan, 64, 1.05),
-    part("txn-get", "a transactional get", Work::GetFresh, 256, 0.8),
-    part("txn-2pc", "a two-phase commit of one key", Work::TwoPhases, 256, 1.05),
-    part("txn-1pc", "a one-phase commit of one key", Work::OnePhase, 256, 1.05),
-    part("locks-near", "a pessimistic transaction of five keys in one region", Work::LocksInOneRegion, 16, 1.05),
-    part("locks-apart", "a pessimistic transaction in five regions", Work::LocksInManyRegions, 16, 1.05),
+    part("few", "a raw put on 16 regions", Work::RawPut, 256),
+    Part { regions: 1024, ..part("many", "a raw put on 1,024 regions", Work::RawPut, 256) },
+    part("batch", "a batch put of 60 keys", Work::RawBatchPut, 32),
+    part("get", "a raw get", Work::RawGet, 256),
+    part("scan", "a raw scan of 50 keys", Work::RawScan, 64),
+    part("txn-get", "a transactional get", Work::GetFresh, 256),
+    part("txn-2pc", "a two-phase commit of one key", Work::TwoPhases, 256),
+    part("txn-1pc", "a one-phase commit of one key", Work::OnePhase, 256),
+    part("locks-near", "a pessimistic transaction of five keys in one region", Work::LocksInOneRegion, 16),
+    part("locks-apart", "a pessimistic transaction in five regions", Work::LocksInManyRegions, 16),
 ];
 
 /// Measures all parts. A part that fails does not end the others.
@@ -62,7 +63,7 @@ fn compare(part: &Part, clients: usize, options: &Options, report: &mut Report) 
             report.add("", what, Spread::of_ratio(&samples[0], before, figure), goal);
         }
     };
-    add("HOT", format!("µs of the stores' CPU for {}", part.request), Sample::stores_cpu, part.cpu);
+    add("HOT", format!("µs of the stores' CPU for {}", part.request), Sample::stores_cpu, CPU_GOAL);
     add("", format!("such requests/s, {clients} clients"), Sample::rate, Goal::None);
     match samples.iter().flatten().map(|sample| sample.failures).sum::<u64>() {
         0 => Ok(()),

@@ -31,7 +31,7 @@ pub fn grants(options: &Options, report: &mut Report) -> Result<(), String> {
 pub(super) fn mutex(layout: Layout, options: &Options, report: &mut Report) -> Result<(), String> {
     let open = async |client| Ok(Locker { lease: grant(&client).await?, client });
     let turns = Turns::take_with(layout, options, |cluster| run(cluster, 32, open, options))?;
-    turns.report("locks/s of one mutex", Sample::rate, Goal::AtLeast(0.8), report);
+    turns.report("locks/s of one mutex", Sample::rate, Goal::AtLeast(1.1), report);
     Ok(())
 }
 
