@@ -55,9 +55,10 @@ impl Local for LocalStore {
         }
     }
 
-    fn run_here(&self, job: Box<dyn FnOnce() + Send>) {
+    fn run_here(&self, keys: usize, job: Box<dyn FnOnce() + Send>) {
         if let Some(layers) = self.0.upgrade() {
-            layers.reads.run_here(1, job);
+            // With a limit of zero keys, no job runs here.
+            layers.reads.run_here(keys.max(1), job);
         }
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use client::PdClient;
 use layer::Reply;
-use metadata::Request;
+use metadata::{CoordinatorError, Request};
 use observe::metrics::coordinator::CoordinatorRequest;
 use txn::Oracle;
 use types::{SafePoints, Timestamp};
@@ -26,44 +26,42 @@ impl StoreOracle {
         Self { bridge, pd }
     }
 
-    /// This is only a hint. The coordinator confirms its leadership for each request (C5).
-    fn leads(&self) -> bool {
-        self.bridge.relay().is_some_and(Relay::leads)
+    /// Asks the coordinator in this process if it seems to lead, and otherwise the gRPC client. The coordinator confirms
+    /// its leadership for each request (C5).
+    fn ask<T: Send + 'static, Own>(
+        &self,
+        own: impl FnOnce(Bridge) -> Own,
+        remote: impl FnOnce(&PdClient) -> Reply<T> + Send + 'static,
+    ) -> Reply<T>
+    where
+        Own: Future<Output = Result<T, CoordinatorError>> + Send + 'static,
+    {
+        if !self.bridge.relay().is_some_and(Relay::leads) {
+            return remote(&self.pd);
+        }
+        let answer = own(self.bridge.clone());
+        let pd = self.pd.clone();
+        Box::pin(async move {
+            match answer.await {
+                Ok(answer) => Ok(answer),
+                // The gRPC client waits for a leader that does not serve yet, and finds a new leader.
+                Err(_) => remote(&pd).await,
+            }
+        })
     }
 }
 
 impl Oracle for StoreOracle {
     fn timestamps(&self, count: u32) -> Reply<Timestamp> {
-        if !self.leads() {
-            return Oracle::timestamps(&self.pd, count);
-        }
-        let bridge = self.bridge.clone();
-        let pd = self.pd.clone();
-        Box::pin(async move {
-            let measure = bridge.measure(CoordinatorRequest::Timestamp);
-            let answer = bridge.ask(|reply| Request::OwnTimestamps { count, reply }).await;
-            drop(measure);
-            match answer {
-                Ok(last) => Ok(last),
-                // Fall back to the gRPC client, which waits for a leader that does not serve yet, and finds a new
-                // leader.
-                Err(_) => Oracle::timestamps(&pd, count).await,
-            }
-        })
+        let own = |bridge: Bridge| async move {
+            let _measure = bridge.measure(CoordinatorRequest::Timestamp);
+            bridge.ask(|reply| Request::OwnTimestamps { count, reply }).await
+        };
+        self.ask(own, move |pd| Oracle::timestamps(pd, count))
     }
 
     fn safe_points(&self) -> Reply<SafePoints> {
-        if !self.leads() {
-            return Oracle::safe_points(&self.pd);
-        }
-        let bridge = self.bridge.clone();
-        let pd = self.pd.clone();
-        Box::pin(async move {
-            match bridge.safe_points().await {
-                Ok(points) => Ok(points),
-                Err(_) => Oracle::safe_points(&pd).await,
-            }
-        })
+        self.ask(|bridge| async move { bridge.safe_points().await }, Oracle::safe_points)
     }
 
     fn advance(&self, to: SafePoints) -> Reply<SafePoints> {

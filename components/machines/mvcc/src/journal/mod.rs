@@ -60,8 +60,8 @@ pub(crate) const FEW_ENTRIES: usize = 64;
 /// The thread that does a job of the journal.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Worker {
-    /// The thread of the request, which saves two switches between threads.
-    Caller,
+    /// The thread of the request, which saves two switches between threads. The job passes so many entries.
+    Caller(usize),
     /// A worker for quick reads.
     Quick,
     /// A worker for long reads.
@@ -150,7 +150,7 @@ impl Journal {
             let own = Arc::clone(store);
             let job = Box::new(move || drop(sender.send(job(&journal, &own))));
             match worker {
-                Worker::Caller => store.run_here(job),
+                Worker::Caller(entries) => store.run_here(entries, job),
                 Worker::Quick | Worker::Long => store.run(worker == Worker::Long, job),
             }
         }
@@ -166,7 +166,7 @@ impl Journal {
             let common = active.subscriptions.len() + active.index.lock_count() + active.queue.len_unless_busy()?;
             Some(common + own_entries(active)?)
         });
-        if entries.is_some_and(|entries| entries <= FEW_ENTRIES) { Worker::Caller } else { Worker::Quick }
+        entries.filter(|entries| *entries <= FEW_ENTRIES).map_or(Worker::Quick, Worker::Caller)
     }
 
     /// Subscribes a range, which must not be empty, and then runs `work` under the journal's mutex. Only a job of

@@ -124,7 +124,7 @@ impl Mvcc {
     pub fn poll(&self, mut poll: Box<Poll>, closed: Timestamp, may_wait: bool) -> oneshot::Receiver<Polled> {
         let (sender, receiver) = oneshot::channel();
         let mvcc = self.clone();
-        let worker = self.journal().worker_for(|active| poll.round.few_versions(active));
+        let worker = self.journal().worker_for(|active| poll.round.versions_to_pass(active));
         drop(self.journal().run(worker, move |journal, store| {
             let polled = match poll.round.resolve(&mvcc, store, closed, may_wait) {
                 Resolution::NeedsSafePoints => Polled::NeedsSafePoints(poll),

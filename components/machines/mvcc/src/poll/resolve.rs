@@ -102,12 +102,13 @@ impl Round {
             .unwrap_or(MAX_ANSWER_BYTES)
     }
 
-    /// Returns how many versions of all ranges the request would pass, if these are few. Also returns `None` if the
-    /// watch does not know the present cover, because the answer may then have to list each region of the store.
-    pub(super) fn few_versions(&self, active: &Active) -> Option<usize> {
+    /// Counts the versions of all ranges that the request would pass, and stops after one more than [`FEW_ENTRIES`].
+    /// Returns `None` if the watch does not know the present cover, because the answer may then have to list each
+    /// region of the store.
+    pub(super) fn versions_to_pass(&self, active: &Active) -> Option<usize> {
         let (known, _) = Token::read(&self.request.token, active);
-        let count = active.index.versions(self.needed(), None).take(FEW_ENTRIES).count();
-        (known > 0 && known == active.cover.number() && count < FEW_ENTRIES).then_some(count)
+        let knows_cover = known > 0 && known == active.cover.number();
+        knows_cover.then(|| active.index.versions(self.needed(), None).take(FEW_ENTRIES + 1).count())
     }
 
     pub(super) fn resolve(

@@ -33,6 +33,8 @@ struct Store {
     tapped: Mutex<Content>,
     cover: Arc<Mutex<CoverChanges>>,
     jobs: Mutex<VecDeque<Job>>,
+    /// The most keys of a job that runs in the thread of its request.
+    max_inline_keys: Mutex<usize>,
     /// A job that runs right after the next snapshot is taken.
     after_snapshot: Mutex<Option<Job>>,
 }
@@ -65,8 +67,8 @@ impl Local for Store {
         self.jobs.lock().push_back(job);
     }
 
-    fn run_here(&self, job: Job) {
-        job();
+    fn run_here(&self, keys: usize, job: Job) {
+        if keys <= *self.max_inline_keys.lock() { job() } else { self.run(false, job) }
     }
 
     fn region_at(&self, key: &[u8]) -> Option<KeyRange> {
@@ -155,6 +157,7 @@ impl Watched {
             tapped: Mutex::default(),
             cover: Arc::new(Mutex::new(CoverChanges { left: Vec::new(), joined: vec![left(), right()] })),
             jobs: Mutex::default(),
+            max_inline_keys: Mutex::new(usize::MAX),
             after_snapshot: Mutex::default(),
         });
         mvcc.attach(store.clone());
@@ -486,6 +489,9 @@ fn only_a_short_poll_of_a_quiet_journal_needs_no_worker() {
     watched.poll(14, 100);
     assert!(!needs_worker(&watched, 12));
     assert!(needs_worker(&watched, 11), "a subscription and 64 versions");
+    *watched.store.max_inline_keys.lock() = 63;
+    assert!(needs_worker(&watched, 12), "the store's limit counts the versions too");
+    *watched.store.max_inline_keys.lock() = usize::MAX;
     (0..63).for_each(|number| watched.lock(&format!("c{number}"), 101 + number, 0));
     assert!(!needs_worker(&watched, 14));
     watched.lock("d", 200, 0);

@@ -114,10 +114,10 @@ impl Local for ShuffledStore {
     }
 
     /// Where jobs are shuffled, each second job takes a detour through the workers, as after a slow read.
-    fn run_here(&self, job: Job) {
+    fn run_here(&self, keys: usize, job: Job) {
         let shuffles_jobs = self.shared.state.lock().watchers.shuffles_jobs;
         let takes_detour = shuffles_jobs && self.inner.lock().dice.one_in(2);
-        if takes_detour { self.run(false, job) } else { self.store.run_here(job) }
+        if takes_detour { self.run(false, job) } else { self.store.run_here(keys, job) }
     }
 
     fn region_at(&self, key: &[u8]) -> Option<KeyRange> {
