@@ -58,7 +58,7 @@ pub trait Local: Send + Sync {
     /// drops them.
     fn run(&self, is_long: bool, job: Box<dyn FnOnce() + Send>);
 
-    /// Does a job that reads at most so many keys within this call, if the store allows such a read on this thread (V8).
+    /// Does a job of at most so many keys within this call, if the store allows such a read on this thread (V8).
     /// Otherwise a read worker does the job.
     fn run_here(&self, _keys: usize, job: Box<dyn FnOnce() + Send>) {
         self.run(false, job);

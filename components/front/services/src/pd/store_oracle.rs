@@ -26,8 +26,8 @@ impl StoreOracle {
         Self { bridge, pd }
     }
 
-    /// Asks the coordinator in this process if it seems to lead, and otherwise the gRPC client. The coordinator confirms
-    /// its leadership for each request (C5).
+    /// Asks the coordinator in this process if it seems to lead, and otherwise the gRPC client. The coordinator
+    /// confirms its leadership for each request (C5).
     fn ask<T: Send + 'static, Own>(
         &self,
         own: impl FnOnce(Bridge) -> Own,
