@@ -196,7 +196,7 @@ fn engines_that_contradict_each_other_are_refused() {
         meta::put_region(&mut batch, &state);
         engines.state.write(&batch).unwrap();
     });
-    assert!(error.to_string().contains("its log says"), "{error}");
+    assert!(error.to_string().contains("applied with term 4, its log says 6;"), "{error}");
 
     let error = open_after(|engines, _| {
         let mut batch = StateBatch::default();
@@ -204,6 +204,7 @@ fn engines_that_contradict_each_other_are_refused() {
         engines.state.write(&batch).unwrap();
     });
     assert!(matches!(error, StoreError::Ident { .. }), "{error}");
+    assert!(error.to_string().contains("the state directory to store 1 of cluster 7 (instance 77);"), "{error}");
 }
 
 #[test]

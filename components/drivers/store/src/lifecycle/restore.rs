@@ -161,7 +161,8 @@ fn check_applied_term(
         return Ok(());
     }
     let applied = apply_state.applied;
-    let cause = format!("entry {applied} was applied with term {}, its log says {term:?}", apply_state.applied_term);
+    let in_log = term.map_or_else(|| "has no such entry".to_owned(), |term| format!("says {term}"));
+    let cause = format!("entry {applied} was applied with term {}, its log {in_log}", apply_state.applied_term);
     Err(refuse(region, cause))
 }
 
