@@ -36,11 +36,15 @@ impl MetaUpdate<'_> {
         if kind.fits(wanted) {
             return Ok(kind);
         }
-        // A release without transactions reports no kind, which counts as raw.
-        let or_upgrade = if wanted == ClusterKind::Raw { "; upgrade it first if its release has no --api" } else { "" };
+        let rest_of_advice = match wanted {
+            // A release without transactions reports no kind, which counts as raw.
+            ClusterKind::Raw => "; upgrade it first if its release has no --api",
+            // The etcd port asks for transactions too.
+            _ => " and without --etcd-addr (etcd.addr)",
+        };
         let reason = format!(
             "store {store} asks for kind {wanted}, and a cluster keeps its kind for life: start the store without --api \
-             (storage.api){or_upgrade}"
+             (storage.api){rest_of_advice}"
         );
         Err(CoordinatorError::WrongKind { kind, reason })
     }

@@ -86,7 +86,9 @@ fn a_store_of_one_kind_decides_or_is_refused() {
         let mut bench = laid_out(OPEN);
         assert!(register(&mut bench, 999_999, second).is_err(), "a store that is refused decides nothing");
         assert_eq!(register(&mut bench, 1, first), Ok(first));
-        assert!(is_wrong_kind(&register(&mut bench, 4, second)));
+        let refused = register(&mut bench, 4, second);
+        assert!(is_wrong_kind(&refused));
+        assert_eq!(refused.unwrap_err().to_string().contains("without --etcd-addr"), second == TXN);
         assert_eq!((bench.view().stores(false).count(), register(&mut bench, 4, OPEN)), (3, Ok(first)));
     }
 }
