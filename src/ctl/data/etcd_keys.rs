@@ -24,9 +24,24 @@ pub async fn tell(cluster: AdminClient, client: txn::Client) {
     if matches!(found, Ok(Ok(true))) {
         eprintln!(
             "note: the etcd port has keys of its own, which are stored below 'etcd/': use etcdctl for those, or the flag \
-             --etcd; without it, the prefix '/app/' is 'etcd/k//app/'"
+             --etcd of other commands than `watch`; without it, the prefix '/app/' is 'etcd/k//app/'"
         );
     }
+}
+
+/// The same for a watch of this range. A range with keys of its own is the one that the user means, and needs no note.
+pub async fn tell_watcher(cluster: AdminClient, client: txn::Client, range: KeyRange) {
+    if cluster.is_caller_limited() {
+        return;
+    }
+    let shows_port = range.overlaps(&KeyRange::prefix(etcd::PREFIX));
+    if shows_port || matches!(is_empty(&client, range).await, Ok(true)) {
+        tell(cluster, client).await;
+    }
+}
+
+async fn is_empty(client: &txn::Client, range: KeyRange) -> Result<bool, CtlError> {
+    Ok(client.snapshot(client.timestamp().await?).scan(range, 1).await?.is_empty())
 }
 
 /// Refuses a write that would damage the records of the etcd port.

@@ -62,7 +62,7 @@ pub async fn run(args: &CtlArgs, admin: &AdminClient, output: Output, wanted: &W
         return raw::run(args, pd, output, wanted, range).await;
     }
     let client = client::layer::transactions(pd.clone());
-    tokio::spawn(data::etcd_keys::tell(admin.clone(), client.clone()));
+    tokio::spawn(data::etcd_keys::tell_watcher(admin.clone(), client.clone(), range.clone()));
     let lines = Lines::new(output.keys, wanted.marks)?;
     let written = Arc::default();
     tokio::spawn(keep_history(client, Arc::clone(&written), Arc::clone(&lines.has_moved)));

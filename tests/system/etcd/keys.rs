@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use super::Fronts;
 use super::calls::base64;
 use super::contention::served;
+use crate::support::program::Program;
 use crate::support::program::terminal::Terminal;
 use crate::support::{Cluster, ClusterShape, run};
 
@@ -53,5 +54,22 @@ fn one_flag_gives_the_keys_of_the_port_to_ctl() {
         assert!(refusal.contains("line 2") && refusal.contains("nothing was written"), "{refusal}");
         assert!(cluster.ctl(&["import", &large, "--etcd", "--api", "raw"]).unwrap_err().contains("leave --api out"));
         assert_eq!(ctl(&cluster, "kv scan").trim(), "/a/1\ttwo\n/b/1\tother");
+    });
+}
+
+#[test]
+fn a_watch_names_the_keys_of_the_port_only_if_its_own_range_is_empty() {
+    run(async {
+        let fronts = Fronts::single(ClusterShape::default()).await;
+        fronts.at(0).put("/app/1", "one").await;
+        fronts.cluster.ctl(&["kv", "put", "cash/ann", "10"]).unwrap();
+        let pd = fronts.cluster.endpoints().join(",");
+        let watch = |prefix| Program::start(&["ctl", "--pd", &pd, "kv", "watch", "--snapshot", "--prefix", prefix], "");
+        let mut meant = watch("cash/");
+        meant.wait_for("cash/ann");
+        watch("/app/").wait_for("the etcd port has keys of its own");
+        meant.terminate();
+        let (_, said) = meant.end();
+        assert!(!said.contains("etcd"), "{said}");
     });
 }
