@@ -14,6 +14,10 @@ use crate::progress::{bar, estimate, show};
 /// The time between two lines.
 const LINE_PAUSE: Duration = Duration::from_secs(10);
 
+/// A backup counts its progress in regions. Among fewer regions than this, a few empty or large ones would make a
+/// percentage false.
+const MANY_REGIONS: u64 = 256;
+
 /// Tells only of the waits for transactions: of the first one at once, and then now and then.
 pub fn waits() -> OnProgress {
     let told = Mutex::new(None::<Instant>);
@@ -56,6 +60,11 @@ pub fn listener() -> OnProgress {
 }
 
 fn line(Progress { stage, bytes: so_far, done, total }: Progress, elapsed: Duration) -> String {
+    let share = if stage == Stage::Reading && (1..MANY_REGIONS).contains(&total) {
+        format!(", {done} of {total} regions")
+    } else {
+        estimate(done, total, elapsed)
+    };
     let stage = match stage {
         Stage::Reading => "reading",
         Stage::Verifying => "verifying",
@@ -71,7 +80,7 @@ fn line(Progress { stage, bytes: so_far, done, total }: Progress, elapsed: Durat
             );
         }
     };
-    format!("{stage}: {}, {}{}", bytes(so_far), rate(so_far, elapsed), estimate(done, total, elapsed))
+    format!("{stage}: {}, {}{share}", bytes(so_far), rate(so_far, elapsed))
 }
 
 /// Bytes in a second.
@@ -92,5 +101,15 @@ mod tests {
         for unknown in [line(0, 4), line(5, 0)] {
             assert_eq!(unknown, "writing: 300.00 MiB, 10.00 MiB/s");
         }
+    }
+
+    #[test]
+    fn the_reading_of_few_regions_has_no_percentage() {
+        let line = |done, total| {
+            line(Progress { stage: Stage::Reading, bytes: 300 << 20, done, total }, Duration::from_secs(30))
+        };
+        assert_eq!(line(6, 16), "reading: 300.00 MiB, 10.00 MiB/s, 6 of 16 regions");
+        assert_eq!(line(64, 256), "reading: 300.00 MiB, 10.00 MiB/s, 25 %, about 1 min 30 s left");
+        assert_eq!(line(0, 0), "reading: 300.00 MiB, 10.00 MiB/s", "an export counts no regions");
     }
 }
