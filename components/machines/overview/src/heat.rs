@@ -88,6 +88,11 @@ impl Column {
         Self { bands }
     }
 
+    /// The band with this key.
+    pub fn band_at(&self, key: &[u8]) -> Option<&Band> {
+        self.bands[..self.bands.partition_point(|band| band.start_key.0 <= key)].last()
+    }
+
     /// For each row, the highest figure of the bands that share a key with the row.
     fn cells(&self, keys: &[HexBytes], measure: Measure) -> Vec<u64> {
         let mut cells = vec![0; keys.len()];
