@@ -85,6 +85,8 @@ spec:
             httpGet: {path: /livez, port: status}
             timeoutSeconds: 5
             failureThreshold: 6
+            # A store that hangs hands nothing over, so it does not get the pod's three minutes.
+            terminationGracePeriodSeconds: 10
           readinessProbe:
             # A damaged store must not count for the disruption budget, so the probe asks for a whole one.
             httpGet: {path: "/readyz?whole", port: status}
