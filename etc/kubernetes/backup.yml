@@ -22,7 +22,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: follower
-          image: raftyard:0.5.0
+          image: raftyard:0.6.0
           args:
             - ctl
             - --pd=raftyard-0.raftyard:20160,raftyard-1.raftyard:20160,raftyard-2.raftyard:20160

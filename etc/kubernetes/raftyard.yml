@@ -62,7 +62,7 @@ spec:
       containers:
         - name: raftyard
           # The image of etc/Containerfile, under the name that it has in your registry.
-          image: raftyard:0.5.0
+          image: raftyard:0.6.0
           args:
             - server
             - --addr=0.0.0.0:20160
