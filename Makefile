@@ -30,7 +30,7 @@ CARGO := scripts/cargo
 # The commit of the last release: `make upgrade` begins with it, and `make bench` compares with it.
 LAST_RELEASE := 678f8405
 
-.PHONY: help run dashboards build test test-long test-all release-check s3 minio clients page picture chaos drills balance kubernetes pods etcd-model patroni upgrade power-cuts sim sim-soak sim-space hunts lint verify fix bench counts protocol release dist dist-test install-test deb deb-test clean setup
+.PHONY: help run dashboards build test test-long test-all release-check s3 minio clients page picture chaos drills balance kubernetes pods kubelet etcd-model patroni upgrade power-cuts sim sim-soak sim-space hunts lint verify fix bench counts protocol release dist dist-test install-test deb deb-test clean setup
 
 # Builds what the flags in $(2) select, and prints the path of the executable $(1).
 executable = $(CARGO) build $(CARGO_FLAGS) $(FEATURES) $(2) --message-format json-render-diagnostics \
@@ -155,6 +155,11 @@ pods: setup ## run servers and a log backup as the pods of etc/kubernetes-secure
 	@programs=$$(scripts/kubernetes); $(PROGRAM); \
 	$(ALONE) unshare --net --pid --kill-child --mount-proc python3 tests/kubernetes/pods.py "$$program" "$$programs/kubectl"
 
+kubelet: $(if $(BUILT),,setup) ## build the image, and follow docs/kubernetes.md on a real node with a kubelet and containerd; as root
+	@WANTED='buildah containerd containernetworking-plugins debootstrap iproute2 procps runc' scripts/setup
+	@programs=$$(scripts/conda minio-server); $(RELEASE_PROGRAM); \
+	$(ALONE) tests/kubernetes/node.sh "$$program" "$$PWD/tests/kubernetes/kubelet.sh" "$$programs/minio"
+
 etcd-model: export WANTED = $(call unless,etcdctl --help,etcd-client)
 etcd-model: setup ## compare users, roles and random requests with etcd 3.7, also while servers restart and are cut off, and move data between both; builds that etcd with Go
 	@etcd=$$(scripts/etcd); $(call long_tests,$(addprefix system::etcd::,model:: moving:: tools::make_mirror),PATH="$$etcd:$$PATH")
@@ -244,10 +249,10 @@ counts: setup
 	RAFTYARD_BENCH_BUILD="$$(rustc --version | cut -d ' ' -f 1,2), $$rocksdb RocksDB, $${origin}$(ALLOCATOR)" \
 	  $(CARGO) test $(CARGO_FLAGS) $(FEATURES) --workspace --bench '*' -- --bench $(BENCH) $(ARGS)
 
-release dist dist-test deb deb-test minio picture: RELEASE := yes
-release dist dist-test deb deb-test minio: export WANTED := curl
+release dist dist-test deb deb-test minio kubelet picture: RELEASE := yes
+release dist dist-test deb deb-test minio kubelet: export WANTED := curl
 # Such a program must run on other machines.
-release dist dist-test deb deb-test minio: export ROCKSDB := compiled
+release dist dist-test deb deb-test minio kubelet: export ROCKSDB := compiled
 release: setup ## build the program for production, as target/release/raftyard, with RocksDB inside; PGO=no for no profile
 	@$(RELEASE_PROGRAM); echo "$$program"
 
@@ -267,7 +272,7 @@ export EMULATOR := qemu-aarch64
 override PGO := no
 endif
 
-dist dist-test: export STATIC := yes
+dist dist-test kubelet: export STATIC := yes
 dist dist-test: DIST_DIR ?= target/dist
 dist: $(if $(BUILT),,setup) ## make an archive with a static program for other Linux machines in DIST_DIR=target/dist; CROSS=aarch64 builds for Arm
 	@$(ARCHIVE); echo "$$archive"
