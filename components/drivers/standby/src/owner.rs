@@ -29,6 +29,8 @@ use crate::site::Site;
 const FALLBACK_TIME: Duration = Duration::from_secs(30 * 24 * 3600);
 /// The most transactions that run at a time in a full sync, which copies all keys that differ.
 const BATCHES: usize = 8;
+/// How often a command tries to take an epoch. A replicator that wins one race does not claim again at once.
+const CLAIMS: usize = 3;
 
 /// A key with its new value, or with `None` for a delete.
 pub(crate) type Write = (Bytes, Option<Bytes>);
@@ -50,13 +52,19 @@ fn batch_size((key, value): &Write) -> BatchSize {
     BatchSize::of_pair(key.len() + value.as_ref().map_or(0, Bytes::len))
 }
 
-/// Changes the role by compare-and-swap. Fails if somebody else has taken a new epoch.
-async fn swap(site: &Site, change: RoleChange) -> Result<ClusterRole> {
+fn taken_over(site: &Site) -> Error {
+    Error::Failed(format!("another replicator or command has taken cluster {} over", site.id.0))
+}
+
+/// Changes the role by compare-and-swap. Returns `None` if somebody else has taken a new epoch.
+async fn try_swap(site: &Site, change: RoleChange) -> Result<Option<ClusterRole>> {
     let role = site.client.change_role(change).await?;
-    if role.epoch == change.role.epoch {
-        return Ok(role);
-    }
-    Err(Error::Failed(format!("another replicator or command has taken cluster {} over", site.id.0)))
+    Ok((role.epoch == change.role.epoch).then_some(role))
+}
+
+/// Like [`try_swap`], but fails if somebody else has taken a new epoch.
+async fn swap(site: &Site, change: RoleChange) -> Result<()> {
+    try_swap(site, change).await?.map(drop).ok_or_else(|| taken_over(site))
 }
 
 /// A request that makes a primary a standby.
@@ -85,26 +93,41 @@ impl<'a> Owner<'a> {
     /// Takes a new epoch for an operator's command. If the cluster is a primary, that makes it a standby.
     ///
     /// `seen` is the role that the command has checked. The claim fails if the cluster has changed between primary and
-    /// standby since then. A replicator that has only taken a new epoch meanwhile is displaced.
+    /// standby since then. A replicator that has only taken a new epoch is displaced, also if it does that during the
+    /// claim.
     pub(crate) async fn claim(site: &'a Site, seen: ClusterRole) -> Result<Self> {
-        let present = site.role().await?;
-        let is_same = seen.is_standby() && present.since == seen.since && !planted!("replicator-stops-command");
-        Self::claim_with(site, if is_same { present } else { seen }, site.client.timestamp().await?).await
+        let claims = if planted!("command-claims-once") { 1 } else { CLAIMS };
+        for _ in 0..claims {
+            let present = site.role().await?;
+            let is_same = seen.is_standby() && present.since == seen.since && !planted!("replicator-stops-command");
+            let expected = if is_same { present } else { seen };
+            if let Some(owner) = Self::try_claim(site, expected, site.client.timestamp().await?).await? {
+                return Ok(owner);
+            }
+        }
+        Err(taken_over(site))
     }
 
     /// Takes the given epoch, and ends the transactions of earlier writers. Fails if the epoch has changed since
     /// `seen`.
     pub(crate) async fn claim_with(site: &'a Site, seen: ClusterRole, epoch: Timestamp) -> Result<Self> {
+        Self::try_claim(site, seen, epoch).await?.ok_or_else(|| taken_over(site))
+    }
+
+    /// Like [`claim_with`](Self::claim_with), but returns `None` if the epoch has changed since `seen`.
+    async fn try_claim(site: &'a Site, seen: ClusterRole, epoch: Timestamp) -> Result<Option<Self>> {
         let since = if seen.is_standby() { seen.since } else { epoch };
         let role = ClusterRole { since, epoch, heard: epoch, ..seen };
-        let role = swap(site, RoleChange { expected: seen.epoch, role, above: None }).await?;
+        let Some(role) = try_swap(site, RoleChange { expected: seen.epoch, role, above: None }).await? else {
+            return Ok(None);
+        };
         let end = site.client.end_writers(epoch).await?;
         // The clients of a primary wait from now on, so its TSO skips the time until `end`. A standby waits for that
         // time, because replicators that restart again and again would drive its TSO far ahead of the clock.
         if !seen.is_standby() {
             swap(site, RoleChange { expected: epoch, role: ClusterRole { heard: end, ..role }, above: None }).await?;
         }
-        Ok(Self { site, role: Mutex::new(role), fenced_at: site.client.timestamp_above(end).await? })
+        Ok(Some(Self { site, role: Mutex::new(role), fenced_at: site.client.timestamp_above(end).await? }))
     }
 
     pub(crate) fn role(&self) -> ClusterRole {
@@ -137,7 +160,7 @@ impl<'a> Owner<'a> {
         // that report must not have an older state.
         let heard = self.site.client.timestamp().await?;
         let role = ClusterRole { heard, ..self.role() };
-        swap(self.site, RoleChange { expected: role.epoch, role, above: None }).await.map(drop)
+        swap(self.site, RoleChange { expected: role.epoch, role, above: None }).await
     }
 
     /// Marks `record` as torn, protects the last consistent state by a hold, and tells the coordinator.

@@ -500,6 +500,7 @@ scenes! {
     roles_switch_under_kills: 0;
     // A replicator that begins stops a command (M11).
     a_drill_goes_back_at_once: 0;
+    a_replicator_races_a_command: 0;
     // A store learns of the fence late. A primary takes the write of a replicator (M8).
     a_fence_stops_all_writers: 0;
     // A commit is acknowledged above the fence (M9).

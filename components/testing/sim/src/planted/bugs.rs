@@ -786,6 +786,9 @@ bugs! {
     a_replicator_that_stops_a_command: "replicator-stops-command", "M11", Calm in a_drill_goes_back_at_once,
         "A command claims by the epoch that it has read before its checks, and loses against a replicator.",
         &[("scene", "a switchover fails")];
+    a_command_that_claims_once: "command-claims-once", "M11", Calm in a_replicator_races_a_command,
+        "A command gives up when a replicator takes the epoch between its read of the role and its claim.",
+        &[("scene", "must displace a replicator")];
     a_replicator_that_orders_a_full_sync: "replicator-orders-full-sync", "M12", Calm in a_replicator_outlives_a_failover,
         "A replicator without a record begins a full sync, and wipes the new primary.",
         &[("scene", "must keep its writes")];

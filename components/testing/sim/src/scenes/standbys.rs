@@ -7,11 +7,12 @@ use bytes::Bytes;
 use etcd::{Config, Front};
 use proto::etcdserverpb::{KeyValue, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest};
 use proto::kvrpcpb::PrewriteRequest;
-use standby::Options;
+use standby::{Options, Outside};
 use txn::watch::{Limits, Start, WatchOptions};
 use txn::{Client, Error, LeaseId, Transaction};
 use types::{KeyRange, StoreId, level};
 
+use super::actors::Mishap;
 use super::requests::{commit, prewrite};
 use super::sites::{Both, Sites, audit, with_sites};
 use super::stage::{MOMENT, Played, StagedCluster, require};
@@ -118,6 +119,27 @@ pub(super) fn a_drill_goes_back_at_once(stage: &mut StagedCluster<'_>) -> Played
         let _replicator = sites.replicate(0, Options::default());
         sites.pass(SECOND)?;
         sites.switch_to(0)
+    })
+}
+
+/// A replicator takes the epoch after a command has read the role, and before the command claims it.
+pub(super) fn a_replicator_races_a_command(stage: &mut StagedCluster<'_>) -> Played {
+    with_sites(stage, |sites| {
+        sites.run("create", |both| async move { both.at(1).create("0", true).await })?;
+        let (client, tap) = sites.stages[1].tapped_client();
+        tap.set(Mishap::HoldsTimestamps);
+        let command = sites.start(|mut both| async move {
+            both.sites[1].client = client;
+            let outcome = both.at(1).fence().await;
+            both.tell(&format!("the fence ends with {outcome:?}"));
+        });
+        sites.pass(SECOND)?;
+        let _replicator = sites.replicate(1, Options::default());
+        sites.until("the replicator must begin", |sites| sites.both.told.lock().contains("the replicator follows"))?;
+        tap.set(Mishap::None);
+        sites.until("the fence must end", |_| command.has_ended())?;
+        let told = sites.both.told.lock().clone();
+        require(told.contains("the fence ends with Ok"), "a command must displace a replicator", told)
     })
 }
 
