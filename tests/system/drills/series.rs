@@ -8,10 +8,12 @@ use std::time::Instant;
 
 use futures::stream::{self, StreamExt};
 use overview::problem::Kind;
+use tokio::sync::Semaphore;
 
 use super::advice::Act;
 use super::drill::Outcome;
 use super::plan::Plan;
+use super::words::Fault;
 
 /// The test that plays the plan in `DRILL_PLAN`.
 const ONE_DRILL: &str = "drills::on_request";
@@ -19,14 +21,21 @@ const ONE_DRILL: &str = "drills::on_request";
 /// That test prints its outcome as JSON behind these words.
 pub const OUTCOME: &str = "outcome: ";
 
+/// A drill in which clients fill the disks counts as so many jobs. Its compactions and scrubs take up to two cores, and
+/// with less than one core even small deletes miss their deadlines.
+const JOBS_OF_FLOOD: usize = 3;
+
 /// Returns whether all drills have passed. Each drill's story goes to a file in `stories`.
 pub async fn play(plans: impl Iterator<Item = Plan>, jobs: usize, stories: &Path) -> bool {
     fs::create_dir_all(stories).unwrap();
-    let start = |plan: Plan| {
+    let free_jobs = Semaphore::new(jobs);
+    let start = async |plan: Plan| {
+        let needed = if plan.has_fault(Fault::FilledByClients) { JOBS_OF_FLOOD.min(jobs) } else { 1 };
+        let _jobs = free_jobs.acquire_many(needed as u32).await.unwrap();
         let story = stories.join(format!("{}.txt", plan.name()));
-        async { tokio::task::spawn_blocking(move || (play_in_child(&plan, &story), plan)).await.unwrap() }
+        tokio::task::spawn_blocking(move || (play_in_child(&plan, &story), plan)).await.unwrap()
     };
-    let outcomes: Vec<(Outcome, Plan)> = stream::iter(plans).map(start).buffer_unordered(jobs).collect().await;
+    let outcomes: Vec<(Outcome, Plan)> = stream::iter(plans).map(&start).buffer_unordered(jobs).collect().await;
     print_summary(&outcomes);
     println!("the story of each drill is in {}", stories.display());
     outcomes.iter().all(|(outcome, _)| outcome.failure.is_none())
