@@ -21,8 +21,8 @@ const ONE_DRILL: &str = "drills::on_request";
 /// That test prints its outcome as JSON behind these words.
 pub const OUTCOME: &str = "outcome: ";
 
-/// A drill in which clients fill the disks counts as so many jobs. Its compactions and scrubs take up to two cores, and
-/// with less than one core even small deletes miss their deadlines.
+/// A drill in which clients fill the disks counts as this many jobs. Its compactions and scrubs take up to two cores,
+/// and with less than one core even small deletes miss their deadlines.
 const JOBS_OF_FLOOD: usize = 3;
 
 /// Returns whether all drills have passed. Each drill's story goes to a file in `stories`.

@@ -29,7 +29,7 @@ use crate::site::Site;
 const FALLBACK_TIME: Duration = Duration::from_secs(30 * 24 * 3600);
 /// The most transactions that run at a time in a full sync, which copies all keys that differ.
 const BATCHES: usize = 8;
-/// How often a command tries to take an epoch. A replicator that wins one race does not claim again at once.
+/// The most tries of a command to take an epoch. A replicator and its spare may each win one race.
 const CLAIMS: usize = 3;
 
 /// A key with its new value, or with `None` for a delete.
@@ -93,13 +93,14 @@ impl<'a> Owner<'a> {
     /// Takes a new epoch for an operator's command. If the cluster is a primary, that makes it a standby.
     ///
     /// `seen` is the role that the command has checked. The claim fails if the cluster has changed between primary and
-    /// standby since then. A replicator that has only taken a new epoch is displaced, also if it does that during the
-    /// claim.
+    /// standby since then. A replicator or command that has only taken a new epoch is displaced, also if it does that
+    /// during the claim.
     pub(crate) async fn claim(site: &'a Site, seen: ClusterRole) -> Result<Self> {
         let claims = if planted!("command-claims-once") { 1 } else { CLAIMS };
         for _ in 0..claims {
             let present = site.role().await?;
             let is_same = seen.is_standby() && present.since == seen.since && !planted!("replicator-stops-command");
+            // After a change between primary and standby, each try expects an old epoch, and has no effect.
             let expected = if is_same { present } else { seen };
             if let Some(owner) = Self::try_claim(site, expected, site.client.timestamp().await?).await? {
                 return Ok(owner);

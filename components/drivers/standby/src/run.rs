@@ -43,6 +43,26 @@ pub(crate) fn is_reached(goal: Option<Goal<'_>>) -> bool {
     goal.is_some_and(|goal| goal())
 }
 
+/// Removes the holds that an interrupted command may have left at the standby: the one that a switchover sets for the
+/// other cluster, and the one on the last consistent state.
+///
+/// The epoch does not fence the removal of a hold. A switchover may have taken over while `owner` waited in its claim,
+/// and then needs the hold that it has set. So this looks for the hold first, and then checks the epoch by a report.
+async fn drop_needless_holds(owner: &Owner<'_>, primary: &Site, record: &Record) -> Result<()> {
+    let (client, name) = (&owner.site.client, primary.hold_name());
+    let may_exist = client.has_hold(&name).await? != Some(false);
+    if !planted!("displaced-replicator-removes-hold") {
+        owner.report().await?;
+    }
+    if may_exist {
+        client.remove_hold(&name).await?;
+    }
+    if record.torn.is_none() {
+        owner.drop_fallback().await?;
+    }
+    Ok(())
+}
+
 pub(crate) struct Run<'a> {
     pub(crate) standby: &'a Standby<'a>,
     pub(crate) owner: Owner<'a>,
@@ -74,12 +94,7 @@ impl<'a> Run<'a> {
         if (record.primary, record.own, &record.stopped) != (checked.primary, checked.own, &None) {
             return Err(Error::Failed("another command has just changed this standby".to_owned()));
         }
-        // An interrupted command may have left two needless holds at the standby: the one that a switchover sets for
-        // the other cluster, and the one on the last consistent state.
-        standby.own.client.remove_hold(&primary.hold_name()).await?;
-        if record.torn.is_none() {
-            owner.drop_fallback().await?;
-        }
+        drop_needless_holds(&owner, primary, &record).await?;
         let held = if record.needs_full_sync { Timestamp::ZERO } else { Timestamp(record.checkpoint.unwrap_or(0)) };
         // Survey before the first commit, so that no checkpoint is stored without the facts that a failover needs.
         let known = standby.survey(primary, record.known.without_rights).await?.known;

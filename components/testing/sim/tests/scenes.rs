@@ -501,6 +501,7 @@ scenes! {
     // A replicator that begins stops a command (M11).
     a_drill_goes_back_at_once: 0;
     a_replicator_races_a_command: 0;
+    a_replicator_wakes_in_a_switchover: 0;
     // A store learns of the fence late. A primary takes the write of a replicator (M8).
     a_fence_stops_all_writers: 0;
     // A commit is acknowledged above the fence (M9).

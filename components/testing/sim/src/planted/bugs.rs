@@ -789,6 +789,10 @@ bugs! {
     a_command_that_claims_once: "command-claims-once", "M11", Calm in a_replicator_races_a_command,
         "A command gives up when a replicator takes the epoch between its read of the role and its claim.",
         &[("scene", "must displace a replicator")];
+    a_displaced_replicator_that_removes_a_hold: "displaced-replicator-removes-hold", "M11",
+        Calm in a_replicator_wakes_in_a_switchover,
+        "A replicator that a switchover has displaced removes the hold of the new standby.",
+        &[("scene", "must keep its hold")];
     a_replicator_that_orders_a_full_sync: "replicator-orders-full-sync", "M12", Calm in a_replicator_outlives_a_failover,
         "A replicator without a record begins a full sync, and wipes the new primary.",
         &[("scene", "must keep its writes")];

@@ -294,6 +294,7 @@ pub const SCENES: &[Scene] = &[
     scene!(standbys::roles_switch_under_kills),
     scene!(standbys::a_drill_goes_back_at_once),
     scene!(standbys::a_replicator_races_a_command),
+    scene!(standbys::a_replicator_wakes_in_a_switchover),
     scene!(standbys::a_fence_stops_all_writers),
     scene!(standbys::a_commit_comes_after_a_switchover),
     scene!(standbys::a_lease_outlasts_a_standby),

@@ -10,7 +10,7 @@ use proto::kvrpcpb::PrewriteRequest;
 use standby::{Options, Outside};
 use txn::watch::{Limits, Start, WatchOptions};
 use txn::{Client, Error, LeaseId, Transaction};
-use types::{KeyRange, StoreId, level};
+use types::{ClusterRole, KeyRange, StoreId, level};
 
 use super::actors::Mishap;
 use super::requests::{commit, prewrite};
@@ -140,6 +140,30 @@ pub(super) fn a_replicator_races_a_command(stage: &mut StagedCluster<'_>) -> Pla
         sites.until("the fence must end", |_| command.has_ended())?;
         let told = sites.both.told.lock().clone();
         require(told.contains("the fence ends with Ok"), "a command must displace a replicator", told)
+    })
+}
+
+/// A replicator stalls in its claim. It goes on when a switchover has set the hold for the old primary.
+pub(super) fn a_replicator_wakes_in_a_switchover(stage: &mut StagedCluster<'_>) -> Played {
+    with_sites(stage, |sites| {
+        let _transfers = sites.start_transfers();
+        drop(sites.create()?);
+        sites.run("a fence", |both| async move { both.at(1).fence().await })?;
+        let (client, tap) = sites.stages[1].tapped_client();
+        let _replicator = sites.start(|mut both| async move {
+            both.sites[1].client = key_leases(&client).client().clone();
+            both.at(1).replicate().await;
+        });
+        sites.pass(SECOND)?;
+        tap.set(Mishap::HoldsTimestamps);
+        let killed = sites.start(|both| async move { drop(both.at(1).switchover().await) });
+        sites.until("the last step must begin", |sites| sites.both.told.lock().contains("step 4"))?;
+        drop(killed);
+        tap.set(Mishap::None);
+        sites.pass(3 * SECOND)?;
+        let name = format!("{}{}", ClusterRole::STANDBY_HOLD, sites.both.sites[0].id.0);
+        let exists = sites.run("a question", |both| async move { both.client(1).has_hold(&name).await })?;
+        require(exists == Some(true), "the old primary must keep its hold", exists)
     })
 }
 
