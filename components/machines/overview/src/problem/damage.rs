@@ -122,13 +122,18 @@ fn of_keys<'a>(
     Some(Problem::new(kind, text, []).of_regions(&ids))
 }
 
+/// Whether each voter that a region has left is damaged in that region. No new replica can then be copied. A store that
+/// was given up never returns, so its replica does not count.
+pub(super) fn has_no_whole_replica(poll: &Poll, region: &Region) -> bool {
+    let is_given_up = |id: u64| poll.pd_error.is_none() && poll.stores.iter().all(|store| store.store.id != id);
+    let is_damaged = |id: u64| unreadable(poll, StoreId(id)).is_some_and(|regions| regions.contains(&region.id));
+    let voters = || region.peers.iter().filter(|peer| !peer.is("learner")).map(|peer| peer.store_id);
+    voters().any(is_damaged) && voters().all(|id| is_damaged(id) || is_given_up(id))
+}
+
 fn without_whole_replica(poll: &Poll) -> Option<Problem> {
-    let is_lost = |region: &&Region| {
-        let is_damaged = |store| unreadable(poll, StoreId(store)).is_some_and(|regions| regions.contains(&region.id));
-        let mut voters = region.peers.iter().filter(|peer| !peer.is("learner")).peekable();
-        voters.peek().is_some() && voters.all(|peer| is_damaged(peer.store_id))
-    };
-    of_keys(Kind::NoWholeReplica, poll.regions.iter().filter(is_lost), |ids| {
+    let lost = poll.regions.iter().filter(|region| has_no_whole_replica(poll, region));
+    of_keys(Kind::NoWholeReplica, lost, |ids| {
         format!(
             "{} no whole replica: some keys may not be read. Keep all data directories. If the disks do not recover, \
              restore a backup into a new cluster with `raftyard ctl backup restore FOLDER`.",

@@ -6,7 +6,7 @@ use types::range::HexKey;
 use types::{Remedy, StoreId};
 
 use super::steps::{self, Places};
-use super::{Kind, Problem, agree, capital, copies, name, silence};
+use super::{Kind, Problem, agree, capital, copies, damage, name, silence};
 use crate::answers::{Peer, Region, Store};
 use crate::condition::RegionCondition;
 use crate::isolation::voters;
@@ -136,7 +136,7 @@ fn short_of_replicas(poll: &Poll, summary: &RegionSummary) -> Option<Problem> {
     let copies = copies::sentences(poll);
     let rest = || format!("{} a replica: {why}.{level}{copies}", agree(&summary.short, "lacks", "lack"));
     let mut steps = steps::reach(poll, |store| stores.contains(&store.0));
-    steps.extend(new_replicas(poll, short));
+    steps.extend(new_replicas(poll, short.filter(|region| !damage::has_no_whole_replica(poll, region))));
     Some(of_regions(Kind::ReplicasMissing, &summary.short, steps, rest)?.of_stores(&stores))
 }
 

@@ -233,6 +233,27 @@ fn a_recovery_is_the_last_resort_and_only_for_stores_that_take_a_quorum() {
 }
 
 #[test]
+fn no_copy_is_awaited_when_the_last_whole_replica_was_given_up() {
+    let mut poll = without_third();
+    join(&mut poll, 4, "store-4:1");
+    let regions = Vec::from_iter(poll.regions.iter().map(|region| region.id));
+    for store in [1, 2] {
+        let damage = serde_json::from_value(json!({ "cause": "bad", "regions": regions })).unwrap();
+        poll.probes.answers.get_mut(&StoreId(store)).unwrap().damage = damage;
+    }
+    let has_lost_keys = |poll: &Poll| find(poll).iter().any(|problem| problem.kind == Kind::NoWholeReplica);
+    assert!(!has_lost_keys(&poll), "store 3 may return");
+
+    give_up_third(&mut poll);
+    assert!(has_lost_keys(&poll));
+    assert_eq!(acts(&poll, Kind::ReplicasMissing), "inspect");
+
+    poll.probes.answers.get_mut(&StoreId(2)).unwrap().damage = None;
+    assert!(!has_lost_keys(&poll));
+    assert_eq!(acts(&poll, Kind::ReplicasMissing), "wait");
+}
+
+#[test]
 fn a_new_server_gets_the_zone_that_its_regions_have_lost() {
     let in_zone_c = json!([{ "do": "add-server", "labels": { "zone": "c" } }]);
     let mut poll = located(without_third(), "zone", ["a/1", "b/1", "c/1"]);
