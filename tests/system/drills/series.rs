@@ -21,16 +21,20 @@ const ONE_DRILL: &str = "drills::on_request";
 /// That test prints its outcome as JSON behind these words.
 pub const OUTCOME: &str = "outcome: ";
 
-/// A drill in which clients fill the disks counts as this many jobs. Its compactions and scrubs take up to two cores,
-/// and with less than one core even small deletes miss their deadlines.
-const JOBS_OF_FLOOD: usize = 3;
+/// A heavy drill counts as this many jobs. With less than one core, even its small requests miss their deadlines.
+const JOBS_OF_HEAVY_DRILL: usize = 3;
+
+/// Whether a drill takes more than one core: for compactions and scrubs of full disks, or for two large sites.
+fn is_heavy(plan: &Plan) -> bool {
+    plan.has_fault(Fault::FilledByClients) || plan.east.len() > 1 && plan.west.len() > 1
+}
 
 /// Returns whether all drills have passed. Each drill's story goes to a file in `stories`.
 pub async fn play(plans: impl Iterator<Item = Plan>, jobs: usize, stories: &Path) -> bool {
     fs::create_dir_all(stories).unwrap();
     let free_jobs = Semaphore::new(jobs);
     let start = async |plan: Plan| {
-        let needed = if plan.has_fault(Fault::FilledByClients) { JOBS_OF_FLOOD.min(jobs) } else { 1 };
+        let needed = if is_heavy(&plan) { JOBS_OF_HEAVY_DRILL.min(jobs) } else { 1 };
         let _jobs = free_jobs.acquire_many(needed as u32).await.unwrap();
         let story = stories.join(format!("{}.txt", plan.name()));
         tokio::task::spawn_blocking(move || (play_in_child(&plan, &story), plan)).await.unwrap()
