@@ -1,7 +1,9 @@
-//! A cluster of a release is upgraded and gets rights (J5, J8), while client-go works and judges its history.
+//! A cluster of a release is upgraded and gets rights (J5, J8), or has them together with quotas and a standby.
+//! Meanwhile client-go works, and judges its history.
 
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use rights::{Change, DENIED, Password, Right, Scope, Secret};
 use serde_json::json;
@@ -10,13 +12,14 @@ use types::level;
 use super::etcd_port::token;
 use super::outsiders::page;
 use super::quotas::noise;
-use super::{ADMIN, Guarded, STORE, raw, transactional};
+use super::{ADMIN, Guarded, STORE, prefix, raw, transactional};
 use crate::client_go::program::Program;
 use crate::etcd::calls::Endpoint;
+use crate::standby::parsed;
 use crate::support::process::this_version;
-use crate::support::settings::release_with_etcd_port;
+use crate::support::settings::{release_with_etcd_port, release_with_standby};
 use crate::support::wait::until;
-use crate::support::{ClusterShape, foreign, run};
+use crate::support::{ClusterShape, foreign, program, run, run_within};
 
 const USER: &str = "shop";
 
@@ -46,6 +49,106 @@ fn a_released_version_gets_rights_under_load() {
             guarded.cluster.assert_no_panic();
         });
     }
+}
+
+/// Both sites are upgraded server by server, the standby first. The released replicator works until its site is new.
+#[test]
+#[ignore = "make upgrade runs it"]
+fn a_released_version_keeps_rights_quotas_and_its_standby_under_load() {
+    let Some(released) = release_with_standby() else { return };
+    let Some(client) = Program::build() else { return };
+    run_within(Duration::from_secs(600), async {
+        let shape = || ClusterShape { split_keys: vec!["account/08".into(), "list/".into()], ..transactional(3) };
+        let site = || Guarded::start_placed(shape(), |process, _| process.of_version(&released));
+        let (mut east, mut west) = tokio::join!(site(), site());
+        east.user_with(USER, &[(Right::ReadWrite, Scope::All)]).await;
+        // The engine estimates sizes by blocks, so a single value might count as nothing.
+        for number in 0..8 {
+            east.ctl(STORE, &["kv", "put", &format!("full/{number}"), &noise(64 << 10)]).unwrap();
+        }
+        for (prefix, size) in [("full/", "1KiB"), ("list/", "1GiB")] {
+            east.ctl(STORE, &["quota", "set", "--prefix", prefix, size]).unwrap();
+        }
+        east.says(&["kv", "put", "full/next", "v"], rights::QUOTA_EXCEEDED).await;
+        tokio::join!(east.enable(), west.enable());
+        succeed(standby_command(&released, &west, &east, &["create", east.address(0)]));
+        let mut replicator = standby_command(&released, &west, &east, &["replicate"]);
+        replicator.wait_for("the replicator follows");
+
+        let mut load = client.command(&east.cluster.endpoints(), "disturbed");
+        foreign::secure(&mut load, &east.files(USER));
+        let finish = ["upgrade", "finish", "--yes", "--timeout", "50"];
+        foreign::under_load(load, async {
+            for store in 0..3 {
+                upgrade_store(&mut west, store).await;
+                check_sites(&east, &west, &format!("west-{store}")).await;
+            }
+            replicator = standby_command(&this_version(), &west, &east, &["replicate"]);
+            west.ctl(STORE, &finish).unwrap();
+            for store in 0..3 {
+                upgrade_store(&mut east, store).await;
+                check_sites(&east, &west, &format!("east-{store}")).await;
+            }
+            east.ctl(STORE, &finish).unwrap();
+            check_sites(&east, &west, "finished").await;
+        })
+        .await;
+
+        let verified = parsed(&succeed(standby_command(&this_version(), &west, &east, &["verify", "--json"])));
+        assert!(verified["differences"] == 0 && verified["has_equal_users"] == true, "{verified}");
+        let _way_back = standby_command(&this_version(), &east, &west, &["replicate"]);
+        succeed(standby_command(&this_version(), &west, &east, &["switchover"]));
+        check_sites(&west, &east, "switched").await;
+        for site in [&east, &west] {
+            assert_eq!(site.admin(STORE).upgrade().await.unwrap().unwrap().level, level::NEWEST);
+            assert_eq!(site.logs().lines().find(|line| line.contains("audit: refused") && line.contains(USER)), None);
+            site.cluster.assert_no_panic();
+        }
+    });
+}
+
+/// Starts `ctl standby` of a program at one site. Each site has its own certificate authority.
+fn standby_command(program: &Path, own: &Guarded, other: &Guarded, words: &[&str]) -> program::Program {
+    let (files, source) = (own.files(STORE), other.files(STORE));
+    let mut command = Command::new(program);
+    command.args(["ctl", "--pd", &own.cluster.endpoints().join(",")]);
+    command.arg("--ca-path").arg(files.ca).arg("--cert-path").arg(files.cert).arg("--key-path").arg(files.key);
+    command.arg("standby").arg("--source-ca-path").arg(source.ca);
+    command.arg("--source-cert-path").arg(source.cert).arg("--source-key-path").arg(source.key);
+    command.args(words);
+    program::Program::run(command, "")
+}
+
+fn succeed(command: program::Program) -> String {
+    let (status, said) = command.end();
+    assert!(status.success(), "{said}");
+    said
+}
+
+/// The upgraded server also becomes the leader of the coordinator.
+async fn upgrade_store(site: &mut Guarded, store: usize) {
+    site.cluster.stores[store].stop_in_order().await;
+    site.cluster.stores[store].start_as(&this_version()).await;
+    site.cluster.lead_coordinator(store).await;
+    site.cluster.leaders_known().await;
+}
+
+/// A new user reaches the standby with its key, both sites refuse a stranger, and the full quota refuses a put.
+async fn check_sites(primary: &Guarded, standby: &Guarded, name: &str) {
+    let key = format!("stage/{name}");
+    primary.user_with(name, &[(Right::ReadWrite, prefix(&key))]).await;
+    until("the user writes its key", async || primary.ctl(name, &["kv", "put", &key, "v"])).await;
+    until("the user reads its key at the standby", async || standby.ctl(name, &["kv", "get", &key])).await;
+    for site in [primary, standby] {
+        let said = site.ctl("stranger", &["kv", "get", &key]).unwrap_err();
+        assert!(said.contains(DENIED), "{said}");
+    }
+    until("the quota refuses a put", async || {
+        let said = primary.ctl(STORE, &["kv", "put", "full/next", "v"]).expect_err("the quota is full");
+        if said.contains(rights::QUOTA_EXCEEDED) { Ok(()) } else { Err(said) }
+    })
+    .await;
+    println!("{name}: the standby follows, and rights and the quota hold");
 }
 
 /// Rights begin in a mixed cluster, and leaders of both versions change them.
