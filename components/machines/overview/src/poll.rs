@@ -92,6 +92,11 @@ impl Poll {
         sharing.map(Store::id).find(|other| *other != store.id() && self.probes.answers.contains_key(other))
     }
 
+    /// Whether the coordinator no longer lists a store. Such a store never returns.
+    pub(crate) fn is_given_up(&self, store: u64) -> bool {
+        self.pd_error.is_none() && self.stores.iter().all(|listed| listed.store.id != store)
+    }
+
     /// Whether the cluster is one server with `--single`, which admits no other.
     pub(crate) fn is_single(&self) -> bool {
         self.hosting.serving.as_ref().is_some_and(|serving| serving.is_single)

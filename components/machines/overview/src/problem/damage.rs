@@ -125,10 +125,9 @@ fn of_keys<'a>(
 /// Whether each voter that a region has left is damaged in that region. No new replica can then be copied. A store that
 /// was given up never returns, so its replica does not count.
 pub(super) fn has_no_whole_replica(poll: &Poll, region: &Region) -> bool {
-    let is_given_up = |id: u64| poll.pd_error.is_none() && poll.stores.iter().all(|store| store.store.id != id);
     let is_damaged = |id: u64| unreadable(poll, StoreId(id)).is_some_and(|regions| regions.contains(&region.id));
     let voters = || region.peers.iter().filter(|peer| !peer.is("learner")).map(|peer| peer.store_id);
-    voters().any(is_damaged) && voters().all(|id| is_damaged(id) || is_given_up(id))
+    voters().any(is_damaged) && voters().all(|id| is_damaged(id) || poll.is_given_up(id))
 }
 
 fn without_whole_replica(poll: &Poll) -> Option<Problem> {

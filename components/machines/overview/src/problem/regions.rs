@@ -118,10 +118,9 @@ fn short_of_replicas(poll: &Poll, summary: &RegionSummary) -> Option<Problem> {
     let missing =
         short.clone().flat_map(|region| region.peers.iter().filter(move |peer| is_missing(poll, region, peer)));
     let stores: BTreeSet<u64> = missing.map(|peer| peer.store_id).collect();
-    let is_listed = |id: &u64| poll.stores.iter().any(|store| store.store.id == *id);
     let why = if stores.is_empty() {
         format!("there are fewer voters than {asks} asks for")
-    } else if poll.pd_error.is_none() && !stores.iter().any(is_listed) {
+    } else if stores.iter().all(|store| poll.is_given_up(*store)) {
         let was = agree(&stores, "was", "were");
         format!("{} {was} given up, and no other store has taken over yet", name("store", &stores))
     } else {
