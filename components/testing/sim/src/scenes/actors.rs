@@ -149,6 +149,10 @@ impl Oracle for Tap {
         self.oracle.barrier(name, at, ttl)
     }
 
+    fn renew_barrier(&self, name: Bytes, at: Timestamp, ttl: Duration) -> Reply<Option<bool>> {
+        self.oracle.renew_barrier(name, at, ttl)
+    }
+
     fn birth(&self) -> Reply<Timestamp> {
         self.oracle.birth()
     }
