@@ -80,13 +80,13 @@ fn a_released_version_keeps_rights_quotas_and_its_standby_under_load() {
         let finish = ["upgrade", "finish", "--yes", "--timeout", "50"];
         foreign::under_load(load, async {
             for store in 0..3 {
-                upgrade_store(&mut west, store).await;
+                restart_as_leader(&mut west, store, &this_version()).await;
                 check_sites(&east, &west, &format!("west-{store}")).await;
             }
             replicator = standby_command(&this_version(), &west, &east, &["replicate"]);
             west.ctl(STORE, &finish).unwrap();
             for store in 0..3 {
-                upgrade_store(&mut east, store).await;
+                restart_as_leader(&mut east, store, &this_version()).await;
                 check_sites(&east, &west, &format!("east-{store}")).await;
             }
             east.ctl(STORE, &finish).unwrap();
@@ -125,10 +125,10 @@ fn succeed(command: program::Program) -> String {
     said
 }
 
-/// The upgraded server also becomes the leader of the coordinator.
-async fn upgrade_store(site: &mut Guarded, store: usize) {
+/// Restarts a server with this program, and makes it the leader of the coordinator.
+async fn restart_as_leader(site: &mut Guarded, store: usize, program: &Path) {
     site.cluster.stores[store].stop_in_order().await;
-    site.cluster.stores[store].start_as(&this_version()).await;
+    site.cluster.stores[store].start_as(program).await;
     site.cluster.lead_coordinator(store).await;
     site.cluster.leaders_known().await;
 }
@@ -240,10 +240,7 @@ async fn check_passwords(guarded: &Guarded, stages: &[&str]) {
 async fn upgrade(guarded: &mut Guarded, released: &Path) {
     let new = this_version();
     for (store, program) in [(0, &*new), (0, released), (0, &new), (1, &new), (2, &new), (2, released), (2, &new)] {
-        guarded.cluster.stores[store].stop_in_order().await;
-        guarded.cluster.stores[store].start_as(program).await;
-        guarded.cluster.lead_coordinator(store).await;
-        guarded.cluster.leaders_known().await;
+        restart_as_leader(guarded, store, program).await;
         let refusal = until("a refusal names the upgrade", async || {
             let said = guarded.ctl(STORE, &["role", "add", "early"]).expect_err("the upgrade is not finished");
             if said.contains("upgrade") { Ok(said) } else { Err(said) }
