@@ -52,6 +52,7 @@ use std::time::{Duration, Instant};
 use self::drill::Outcome;
 use self::network::Network;
 use self::plan::Plan;
+use self::words::{Fault, Feature};
 use crate::support::disks::enter_namespace;
 use crate::support::run_within;
 use crate::support::settings::{number, seed};
@@ -62,23 +63,31 @@ const REAL_BOUND: Duration = Duration::from_secs(3600);
 /// How much faster the clocks run. With more, the servers miss their deadlines on a busy machine.
 const SPEED: u64 = 5;
 
-/// The same in `make test`, where other tests take most of the machine.
-const SHARED_SPEED: u64 = 2;
+/// The same where the CPU is short, as in `make test`, whose other tests take most of the machine.
+const LOW_SPEED: u64 = 2;
+
+/// The clocks make no CPU quicker. Two sites with full disks have more work than two slow cores can do at full speed.
+fn speed_of(plan: &Plan) -> u64 {
+    if plan.has_fault(Fault::FilledByClients) && plan.has(Feature::Standby) { LOW_SPEED } else { SPEED }
+}
+
+fn parse(line: &str) -> Plan {
+    line.parse().unwrap_or_else(|error| panic!("{error}"))
+}
 
 /// Plays a plan in this process. Returns `None` if this machine cannot make the namespaces.
-fn play(line: &str, speed: u64) -> Option<Outcome> {
-    let plan: Plan = line.parse().unwrap_or_else(|error| panic!("{error}"));
+fn play(plan: &Plan, speed: u64) -> Option<Outcome> {
     // The mounts come first: the thread that starts the servers must see the disks.
     let mounts = enter_namespace().map_err(|error| format!("small disks cannot be mounted: {error}"));
     let network = mounts.and_then(|()| Network::enter());
     let network = network.map_err(|why| println!("skipped: {why}")).ok()?;
     let mut outcome = None;
-    run_within(REAL_BOUND, async { outcome = Some(drill::play(&plan, network, speed as u32).await) });
+    run_within(REAL_BOUND, async { outcome = Some(drill::play(plan, network, speed as u32).await) });
     outcome
 }
 
 fn must_pass(line: &str) {
-    assert_eq!(play(line, SHARED_SPEED).and_then(|outcome| outcome.failure), None);
+    assert_eq!(play(&parse(line), LOW_SPEED).and_then(|outcome| outcome.failure), None);
 }
 
 #[test]
@@ -122,7 +131,9 @@ fn a_refused_remedy_names_the_cut_link_to_the_primary() {
 fn on_request() {
     let Ok(line) = env::var("DRILL_PLAN") else { return play_series() };
     let line = line.parse().map_or(line, |seed| plans_of(seed)[0].to_string());
-    let outcome = play(&line, number("DRILL_SPEED").unwrap_or(SPEED)).expect("the drills need root, `ip` and `mount`");
+    let plan = parse(&line);
+    let speed = number("DRILL_SPEED").unwrap_or(speed_of(&plan));
+    let outcome = play(&plan, speed).expect("the drills need root, `ip` and `mount`");
     println!("{}{}", series::OUTCOME, serde_json::to_string(&outcome).unwrap());
     assert_eq!(outcome.failure, None);
 }
