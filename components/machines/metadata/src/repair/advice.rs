@@ -106,6 +106,8 @@ impl Repairs {
         let is_leaving = meta.stores.get(&store).is_some_and(|record| record.is_leaving());
         let others_suffice = || meta.check_others_suffice(placement, at.now, store).is_ok();
         let starts = || placement.starts_of_others(at.now, store);
+        let is_only_case = self.cases.keys().all(|other| *other == store);
+        let is_dispensable = || is_only_case && self.check_members(facts, store).is_ok();
         match step {
             Step::Suspected(Some(Left::ScrubBytes(left))) => {
                 vec![Remedy::wait("its scrub, counted in bytes", *left, STEP_TIME)]
@@ -124,9 +126,7 @@ impl Repairs {
             Step::Suspected(None) => {
                 // No verdict ever comes from a disk that stays away, and only a person knows that it will.
                 let replace = Remedy::ReplaceDisk { store: Some(store), only_if: Some(Condition::LostForGood) };
-                let is_only_case = self.cases.keys().all(|other| *other == store);
-                let is_dispensable = is_only_case && self.check_members(facts, store).is_ok();
-                let last_resort = if is_dispensable { replace } else { Remedy::inspect(SUSPICION_PAGE) };
+                let last_resort = if is_dispensable() { replace } else { Remedy::inspect(SUSPICION_PAGE) };
                 vec![Remedy::wait("its disk", 1, OUTAGE_TIME), last_resort]
             }
             Step::Alone => vec![Remedy::inspect("docs/backup.md#restore-a-backup")],
@@ -134,7 +134,12 @@ impl Repairs {
             Step::OnlyReports if can_drain(facts, store) => vec![Remedy::run(&format!("store remove {store}"))],
             Step::OnlyReports => vec![placement.addition_like(store)],
             Step::NeedsUpgrade => vec![Remedy::run_irreversible("upgrade finish", Condition::NotWanted)],
-            Step::NeedsOrder(_) => order(facts, store, case),
+            Step::NeedsOrder(_) => {
+                // A damaged store runs no compaction, so deletes free nothing on its disk. And not each disk can grow.
+                let replace = Remedy::ReplaceDisk { store: Some(store), only_if: None };
+                let other_disk = (!case.has_room && is_dispensable()).then_some(replace);
+                order(facts, store, case).into_iter().chain(other_disk).collect()
+            }
             Step::NeedsRemoval(_) => vec![Remedy::run(&format!("store remove {store}"))],
             Step::NeedsServer(_) => vec![placement.addition_like(store)],
             // The other repair may need a person, and then a wait would be wrong advice.

@@ -251,6 +251,19 @@ fn a_disk_that_stays_away_is_replaced_if_the_others_have_a_quorum() {
 }
 
 #[test]
+fn a_disk_without_room_for_its_rebuild_may_be_replaced_if_it_is_the_only_damaged_one() {
+    let remedies = |cluster: &Cluster| cluster.bench.view().repair(3.into()).unwrap().remedies;
+    let mut cluster = Cluster::new();
+    (cluster.damaged.available, cluster.damaged.used_size) = (GIB, 9 * GIB);
+    cluster.run(2);
+    assert!(matches!(remedies(&cluster)[0], types::Remedy::FreeSpace { .. }));
+    assert_eq!(remedies(&cluster)[1..], [types::Remedy::ReplaceDisk { store: Some(StoreId(3)), only_if: None }]);
+    cluster.spoil(2);
+    cluster.run(2);
+    assert!(!remedies(&cluster).iter().any(|remedy| matches!(remedy, types::Remedy::ReplaceDisk { .. })));
+}
+
+#[test]
 fn no_repair_waits_for_the_verdict_of_a_dead_store() {
     let mut cluster = Cluster::new();
     cluster.register(4, 4).unwrap();
