@@ -281,6 +281,11 @@ impl Clients {
         }
     }
 
+    /// The number of the smallest parts in which junk may exist.
+    pub fn junk_left(&self) -> usize {
+        self.ledger.lock().unwrap().junk.iter().map(|part| 1 << ("junk/".len() + JUNK_DIGITS - part.len())).sum()
+    }
+
     /// Deletes as much junk as the cluster takes. A part is halved if its error asks for smaller ranges.
     pub async fn delete_junk(&self, port: &str) {
         let first_part = || self.ledger.lock().unwrap().junk.first().cloned();

@@ -196,7 +196,11 @@ impl Drill<'_> {
 
     async fn act(&mut self, choice: &Choice, view: &View, first_fault: Duration) -> Result<(), Failure> {
         self.outcome.acts.insert(choice.act.name().to_owned());
+        let junk = self.clients.junk_left();
         let outcome = Actor { world: &mut self.world, clients: &self.clients, view, first_fault }.follow(choice).await;
+        if self.clients.junk_left() < junk {
+            self.judge.note_further_deletes(choice);
+        }
         if let Err(said) = &outcome {
             self.world.clock.tell(format_args!("the command is refused: {said}"));
             // Health cannot see the link to the other site while no replicator runs. Only such a refusal names it.

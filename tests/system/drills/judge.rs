@@ -102,7 +102,7 @@ pub struct Judge {
     waits: BTreeMap<String, (u64, Duration)>,
     /// For each process by its name: its failures without a remedy.
     exits: BTreeMap<String, u32>,
-    /// For each machine in the east: since when its port serves.
+    /// For each machine in the east: since when its port serves, and its disk has room.
     serving_since: BTreeMap<usize, Duration>,
     /// For each region in the east with learners: since when it has them.
     copying_since: BTreeMap<u64, Duration>,
@@ -143,6 +143,12 @@ impl Judge {
         Err(Failure::new(Oracle::AdviceWorks, family, &problem.text))
     }
 
+    /// Full disks refuse deletes until GC has freed the space of earlier ones. So the operator comes back to the rest
+    /// of the keys, and that is no repetition.
+    pub fn note_further_deletes(&mut self, choice: &Choice) {
+        self.acts.remove(&choice.deed());
+    }
+
     pub fn note_exit(&mut self, name: &str, last_line: &str) -> Result<(), Failure> {
         let count = self.exits.entry(name.to_owned()).or_default();
         *count += u32::from(remedies_in(last_line).is_none());
@@ -174,18 +180,16 @@ impl Judge {
         Ok(self.whole.lasts(problems.is_empty() && view.flaws.is_empty(), now))
     }
 
-    /// A zone counts if one of its servers has served for a minute, and already served when the copy began. A region
-    /// that lacks a replica is right to take any zone while the server of its own zone is down. A move to a zone
-    /// that the region lacks does no harm.
+    /// A zone counts if one of its servers has served with room on its disk for a minute, and already did so when the
+    /// copy began. A region that lacks a replica is right to take any zone while the server of its own zone is down. A
+    /// move to a zone that the region lacks does no harm.
     fn check_zones(&mut self, sight: &Sight, site: &Site) -> Result<(), Failure> {
         let now = site.clock.now();
         for (id, region) in &sight.regions {
             let Some(before) = self.last_view[site.side].regions.get(id) else { continue };
             let began = self.copying_since.remove(id).unwrap_or(now);
             let working = self.serving_since.iter().filter(|(_, since)| now - **since >= MINUTE && **since < began);
-            let working = working.map(|(place, _)| &site.machines[*place]);
-            let working = working.filter(|machine| !machine.disk.is_nearly_full());
-            let zones = BTreeSet::from_iter(working.filter_map(|machine| machine.zone));
+            let zones = BTreeSet::from_iter(working.filter_map(|(place, _)| site.machines[*place].zone));
             if region.zones.len() < before.zones.len()
                 && let Some(zone) = before.zones.difference(&region.zones).find(|zone| zones.contains(zone))
             {
@@ -197,7 +201,9 @@ impl Judge {
             }
         }
         let since = |place: &usize| (*place, self.serving_since.get(place).copied().unwrap_or(now));
-        self.serving_since = sight.serving.iter().map(since).collect();
+        // A full store loses the replicas that have missed the deletes. That frees its disk, so it may have room now.
+        let with_room = sight.serving.iter().filter(|place| !site.machines[**place].disk.is_nearly_full());
+        self.serving_since = with_room.map(since).collect();
         Ok(())
     }
 
