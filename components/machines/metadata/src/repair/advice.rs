@@ -106,8 +106,8 @@ impl Repairs {
         let is_leaving = meta.stores.get(&store).is_some_and(|record| record.is_leaving());
         let others_suffice = || meta.check_others_suffice(placement, at.now, store).is_ok();
         let starts = || placement.starts_of_others(at.now, store);
-        let is_only_case = self.cases.keys().all(|other| *other == store);
-        let is_dispensable = || is_only_case && self.check_members(facts, store).is_ok();
+        let is_only_case = || self.cases.keys().all(|other| *other == store);
+        let is_dispensable = || is_only_case() && self.check_members(facts, store).is_ok();
         match step {
             Step::Suspected(Some(Left::ScrubBytes(left))) => {
                 vec![Remedy::wait("its scrub, counted in bytes", *left, STEP_TIME)]

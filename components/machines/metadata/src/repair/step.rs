@@ -156,7 +156,7 @@ impl Repairs {
             return needs_order("its server was rebuilt within 30 days, so its disk may be failing");
         }
         if !case.has_room {
-            return needs_order("its disk has no room for the old and the new data, and must grow or be replaced");
+            return needs_order("its disk has no room for the old and the new data");
         }
         None
     }
