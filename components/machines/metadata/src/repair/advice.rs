@@ -41,6 +41,7 @@ impl Step {
             | Self::OnlyReports
             | Self::NeedsUpgrade
             | Self::NeedsOrder(_)
+            | Self::NeedsRoom(_)
             | Self::NeedsRemoval(_)
             | Self::NeedsServer(_) => "needs-operator",
             Self::Drain | Self::Draining => "draining",
@@ -70,6 +71,11 @@ impl Step {
             Self::OnlyReports => "it cannot rebuild itself, so another store must take its replicas".to_owned(),
             Self::NeedsUpgrade => "a rebuild needs the end of the upgrade".to_owned(),
             Self::NeedsOrder(reason) => reason.clone(),
+            Self::NeedsRoom(obstacle) => {
+                let next =
+                    obstacle.as_deref().map_or_else(|| "it needs more space or another disk".to_owned(), Self::finding);
+                format!("its disk has no room for the old and the new data, and {next}")
+            }
             Self::NeedsRemoval(reason) => (*reason).to_owned(),
             Self::NeedsServer(region) => format!(
                 "it cannot be rebuilt, because region {region} has too few replicas on undamaged stores, so a new store \
@@ -134,11 +140,14 @@ impl Repairs {
             Step::OnlyReports if can_drain(facts, store) => vec![Remedy::run(&format!("store remove {store}"))],
             Step::OnlyReports => vec![placement.addition_like(store)],
             Step::NeedsUpgrade => vec![Remedy::run_irreversible("upgrade finish", Condition::NotWanted)],
-            Step::NeedsOrder(_) => {
+            Step::NeedsOrder(_) => order(facts, store, case),
+            Step::NeedsRoom(Some(obstacle)) => {
+                [order(facts, store, case), self.remedies(facts, store, case, obstacle)].concat()
+            }
+            Step::NeedsRoom(None) => {
                 // A damaged store runs no compaction, so deletes free nothing on its disk. And not each disk can grow.
                 let replace = Remedy::ReplaceDisk { store: Some(store), only_if: None };
-                let other_disk = (!case.has_room && is_dispensable()).then_some(replace);
-                order(facts, store, case).into_iter().chain(other_disk).collect()
+                order(facts, store, case).into_iter().chain(is_dispensable().then_some(replace)).collect()
             }
             Step::NeedsRemoval(_) => vec![Remedy::run(&format!("store remove {store}"))],
             Step::NeedsServer(_) => vec![placement.addition_like(store)],

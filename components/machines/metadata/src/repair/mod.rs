@@ -169,6 +169,7 @@ impl Repairs {
                     case.step,
                     Step::Suspected(_)
                         | Step::NeedsOrder(_)
+                        | Step::NeedsRoom(_)
                         | Step::NeedsServer(_)
                         | Step::After(_)
                         | Step::NoQuorum(_)

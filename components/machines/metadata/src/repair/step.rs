@@ -31,6 +31,9 @@ pub(super) enum Step {
     NeedsUpgrade,
     /// Only a person may begin the rebuild. The text gives the reason.
     NeedsOrder(String),
+    /// The store's disk cannot hold the old and the new data, so a person must enlarge or replace it. A replacement
+    /// takes the store's replicas away, as a rebuild does. The value is what that waits for, if anything.
+    NeedsRoom(Option<Box<Step>>),
     /// No rebuild is possible, and only a person may begin the drain. The text gives the reason for the latter.
     NeedsRemoval(&'static str),
     /// Neither a drain nor a rebuild is possible until a server is added. Without the damaged store, the named region
@@ -152,11 +155,11 @@ impl Repairs {
         if let Some(other) = others().next() {
             return needs_order(&format!("store {other} is damaged too"));
         }
+        if !case.has_room {
+            return Some(Step::NeedsRoom(self.check_quorums(facts, store, case.since, false).err().map(Box::new)));
+        }
         if meta.origin_of(store).is_some_and(|origin| origin.age(at.unix_ms) <= BRAKE) {
             return needs_order("its server was rebuilt within 30 days, so its disk may be failing");
-        }
-        if !case.has_room {
-            return needs_order("its disk has no room for the old and the new data");
         }
         None
     }
@@ -224,6 +227,6 @@ impl Step {
     }
 
     pub(super) fn needs_proofs(&self) -> bool {
-        matches!(self, Self::Scrubbing(_) | Self::Unconfirmed(_) | Self::Permit | Self::Rebuild)
+        matches!(self, Self::NeedsRoom(_) | Self::Scrubbing(_) | Self::Unconfirmed(_) | Self::Permit | Self::Rebuild)
     }
 }

@@ -251,16 +251,29 @@ fn a_disk_that_stays_away_is_replaced_if_the_others_have_a_quorum() {
 }
 
 #[test]
-fn a_disk_without_room_for_its_rebuild_may_be_replaced_if_it_is_the_only_damaged_one() {
-    let remedies = |cluster: &Cluster| cluster.bench.view().repair(3.into()).unwrap().remedies;
-    let mut cluster = Cluster::new();
-    (cluster.damaged.available, cluster.damaged.used_size) = (GIB, 9 * GIB);
-    cluster.run(2);
-    assert!(matches!(remedies(&cluster)[0], types::Remedy::FreeSpace { .. }));
-    assert_eq!(remedies(&cluster)[1..], [types::Remedy::ReplaceDisk { store: Some(StoreId(3)), only_if: None }]);
-    cluster.spoil(2);
-    cluster.run(2);
-    assert!(!remedies(&cluster).iter().any(|remedy| matches!(remedy, types::Remedy::ReplaceDisk { .. })));
+fn a_disk_without_room_is_replaced_only_after_the_checks_of_a_rebuild() {
+    type Prepare = fn(&mut Cluster);
+    let cases: [(&str, Prepare, bool); 7] = [
+        ("another disk", |_| {}, true),
+        ("store 1 has read all", |cluster| cluster.scrubbed_ago_ms = Some(3_600_000), false),
+        ("a quorum of whole replicas", |cluster| cluster.keeps_up = vec![1, 3], false),
+        ("a quorum of whole replicas", |cluster| cluster.sound = vec![1], false),
+        ("store 2 is damaged too", |cluster| cluster.spoil(2), false),
+        ("last copy", |cluster| cluster.server().has_diverged = true, false),
+        ("new address", |cluster| cluster.server().has_moved = true, false),
+    ];
+    for (words, prepare, is_replaced) in cases {
+        let mut cluster = Cluster::new();
+        (cluster.damaged.available, cluster.damaged.used_size) = (GIB, 9 * GIB);
+        cluster.run(3);
+        prepare(&mut cluster);
+        assert!(!cluster.run(7), "{words}");
+        cluster.shows(3, "needs-operator", words);
+        let remedies = cluster.bench.view().repair(3.into()).unwrap().remedies;
+        assert!(matches!(remedies[0], types::Remedy::FreeSpace { .. }), "{remedies:?}");
+        let replace = types::Remedy::ReplaceDisk { store: Some(StoreId(3)), only_if: None };
+        assert_eq!(remedies.contains(&replace), is_replaced, "{words}");
+    }
 }
 
 #[test]

@@ -68,7 +68,11 @@ fn damaged(poll: &Poll, store: &Store, has_lost_keys: bool) -> Option<Problem> {
         ),
         Some(repair) => {
             let is = if repair.state == SUSPECTED { "may be damaged" } else { "is damaged" };
-            (is, repair.finding.as_deref().unwrap_or(&repair.detail), repair.remedies.clone())
+            // After a replacement of the disk, the coordinator repeats its advice until it misses the old store.
+            let is_replaced = own.is_none() && poll.probes.answers.contains_key(&id);
+            let mut remedies = repair.remedies.clone();
+            remedies.retain(|remedy| !(is_replaced && matches!(remedy, Remedy::ReplaceDisk { .. })));
+            (is, repair.finding.as_deref().unwrap_or(&repair.detail), remedies)
         }
         None if own.is_some_and(|own| own.is_shut && own.is_lasting) => {
             ("is damaged", "it stays shut, and its rebuild needs a quorum without it", steps::reach_all(poll))

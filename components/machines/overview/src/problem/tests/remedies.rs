@@ -358,6 +358,19 @@ fn a_damaged_store_says_that_it_does_not_compact() {
 }
 
 #[test]
+fn a_disk_is_not_replaced_twice() {
+    let mut poll = proven();
+    let store = Some(StoreId(3));
+    let steps = [Remedy::FreeSpace { store, bytes: 1 << 30 }, Remedy::ReplaceDisk { store, only_if: None }];
+    let repair = json!({ "state": "needs-operator", "finding": "its disk has no room", "remedies": steps });
+    poll.stores[2].repair = serde_json::from_value(repair).unwrap();
+    assert_eq!(acts(&poll, Kind::StoreDamaged), "free-space", "the server reports no damage any more");
+    let damage = json!({ "cause": "7.sst", "is_lasting": true });
+    poll.probes.answers.get_mut(&StoreId(3)).unwrap().damage = serde_json::from_value(damage).unwrap();
+    assert_eq!(acts(&poll, Kind::StoreDamaged), "free-space replace-disk");
+}
+
+#[test]
 fn nobody_waits_for_the_copy_of_a_region_without_a_whole_replica() {
     let mut poll = proven();
     let repair = json!({ "state": "draining", "finding": "it is drained", "remedies": [Remedy::wait_for_copies(2)] });
