@@ -78,7 +78,9 @@ impl Survey {
 
         let is_primary = |side: Side| view[side].role == Some(Role::Primary);
         if is_primary(primary.other()) && !is_primary(primary) && world.outdated != Some(primary.other()) {
+            // A killed command may have done its work.
             world.primary = primary.other();
+            world.forget_complaints();
         }
         view
     }
