@@ -119,15 +119,18 @@ pub fn run(args: &ServerArgs) -> Result<(), Failure> {
         error!(logger, "the store cannot go on"; "reason" => &reason);
         let next = node.after_failure(&config);
         let remedies = node.setback().map(|setback| remedies(&setback, &config)).unwrap_or_default();
-        node.kill();
         let message = format!("the store cannot go on: {reason}");
-        match next {
-            AfterFailure::Exit => return Err(Failure::failed(message, STORE_FAILED).with_remedies(remedies)),
-            AfterFailure::ExitForGood => {
-                return Err(Failure::configuration(message, STORE_FAILED).with_remedies(remedies));
+        let failure = match next {
+            AfterFailure::Exit => Failure::failed(message, STORE_FAILED),
+            AfterFailure::ExitForGood => Failure::configuration(message, STORE_FAILED),
+            AfterFailure::Start(next) => {
+                node.kill_for_restart();
+                on_damage = next;
+                continue;
             }
-            AfterFailure::Start(next) => on_damage = next,
-        }
+        };
+        node.kill();
+        return Err(failure.with_remedies(remedies));
     }
 }
 

@@ -37,7 +37,7 @@ pub enum AfterFailure {
     Exit,
     /// It ends, and no restart helps: its directory is a copy.
     ExitForGood,
-    /// It starts the store again, after [`kill`](StoreNode::kill).
+    /// It starts the store again, after [`kill_for_restart`](StoreNode::kill_for_restart).
     Start(OnDamage),
 }
 

@@ -10,6 +10,9 @@ use crate::error::NodeError;
 /// How long tasks that block get before they are left behind.
 const END_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The same before another start in this process. A task that is left behind may keep the engines open and locked.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// The threads and tasks of a node.
 pub(super) struct NodeRuntime(Option<Runtime>);
 
@@ -53,8 +56,17 @@ impl NodeRuntime {
 
     /// Ends every task and connection.
     pub(super) fn end(&mut self) {
+        self.end_within(END_TIMEOUT);
+    }
+
+    /// The same, but waits longer for the tasks that block.
+    pub(super) fn end_for_restart(&mut self) {
+        self.end_within(RESTART_TIMEOUT);
+    }
+
+    fn end_within(&mut self, timeout: Duration) {
         if let Some(runtime) = self.0.take() {
-            runtime.shutdown_timeout(END_TIMEOUT);
+            runtime.shutdown_timeout(timeout);
         }
     }
 }
@@ -62,5 +74,30 @@ impl NodeRuntime {
 impl Drop for NodeRuntime {
     fn drop(&mut self) {
         self.end();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use std::sync::{Arc, mpsc};
+
+    use super::*;
+
+    #[test]
+    fn a_restart_waits_until_a_slow_task_has_let_the_engines_go() {
+        let mut runtime = NodeRuntime::new("test", 1).unwrap();
+        let engines = Arc::new(());
+        let (begin, has_begun) = mpsc::channel();
+        let (_never_used, silence) = mpsc::channel::<()>();
+        let held = Arc::clone(&engines);
+        runtime.handle().spawn_blocking(move || {
+            begin.send(()).unwrap();
+            silence.recv_timeout(2 * END_TIMEOUT).unwrap_err();
+            drop(held);
+        });
+        has_begun.recv().unwrap();
+        runtime.end_for_restart();
+        assert_eq!(Arc::strong_count(&engines), 1);
     }
 }

@@ -199,6 +199,13 @@ impl<R> ServingNode<R> {
         warn!(self.started.logger, "node killed");
     }
 
+    /// The same, for a process that starts the node again. It waits for slow work, such as a compaction, which keeps
+    /// the engines locked.
+    pub fn kill_for_restart(mut self) {
+        self.runtime.end_for_restart();
+        self.kill();
+    }
+
     /// Stops the store while the remaining connections are open, then ends them.
     pub(super) fn stop_store(mut self, progress: &mut dyn FnMut(StopProgress)) -> Result<(), NodeError> {
         let result = self.started.running.stop(progress);
