@@ -140,7 +140,8 @@ impl Repairs {
             Step::OnlyReports if can_drain(facts, store) => vec![Remedy::run(&format!("store remove {store}"))],
             Step::OnlyReports => vec![placement.addition_like(store)],
             Step::NeedsUpgrade => vec![Remedy::run_irreversible("upgrade finish", Condition::NotWanted)],
-            Step::NeedsOrder(_) => order(facts, store, case),
+            Step::NeedsOrder(_) if case.has_room => order(facts, store, case),
+            Step::NeedsOrder(_) => [order(facts, store, case), vec![Remedy::inspect(PAGE)]].concat(),
             Step::NeedsRoom(Some(obstacle)) => {
                 [order(facts, store, case), self.remedies(facts, store, case, obstacle)].concat()
             }

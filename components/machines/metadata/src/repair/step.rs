@@ -67,7 +67,7 @@ pub(super) enum Step {
 
 impl Repairs {
     pub(super) fn next_step(&self, facts: Facts<'_>, store: StoreId, case: &Case) -> Step {
-        let Facts { meta, placement, .. } = facts;
+        let Facts { meta, .. } = facts;
         if let Some(suspicion) = &case.suspicion
             && !meta.rebuilds.get(&store).is_some_and(|rebuild| rebuild.is_ordered)
         {
@@ -101,24 +101,31 @@ impl Repairs {
         if !is_ordered && let Some(step) = asks.or_else(|| self.doubt(facts, store, case)) {
             return step;
         }
-        if placement.config().halt_scheduling {
-            return Step::Halted;
-        }
-        // A store with shut engines has no vote that the rebuild could take away.
-        if placement.config().replica_schedule_limit == 0 && !server.is_shut {
-            return Step::NoCopies;
-        }
-        let holder = meta.permit().filter(|holder| holder.store != store && holder.successor != Some(store));
-        if let Some(holder) = holder.filter(|_| !planted!("two-permits")) {
-            return Step::Behind(holder.store);
-        }
         // The check also runs when the store has the permit already. The store may hear of its permit late, and a
         // region may need the store by then.
-        match self.check_quorums(facts, store, case.since, is_ordered) {
+        match self.check_replacement(facts, store, case, is_ordered) {
             Err(step) => step,
             Ok(()) if meta.is_permitted(store) => Step::Rebuild,
             Ok(()) => Step::Permit,
         }
+    }
+
+    /// Checks that an empty store may take the place of a damaged one now.
+    fn check_replacement(&self, facts: Facts<'_>, store: StoreId, case: &Case, is_ordered: bool) -> Result<(), Step> {
+        let Facts { meta, placement, .. } = facts;
+        if placement.config().halt_scheduling {
+            return Err(Step::Halted);
+        }
+        // A store with shut engines has no vote that the rebuild could take away.
+        let is_shut = case.server.as_ref().is_some_and(|server| server.is_shut);
+        if placement.config().replica_schedule_limit == 0 && !is_shut {
+            return Err(Step::NoCopies);
+        }
+        let holder = meta.permit().filter(|holder| holder.store != store && holder.successor != Some(store));
+        if let Some(holder) = holder.filter(|_| !planted!("two-permits")) {
+            return Err(Step::Behind(holder.store));
+        }
+        self.check_quorums(facts, store, case.since, is_ordered)
     }
 
     /// Returns what must happen first, if the members of a region do not allow the rebuild. Only one damaged store at a
@@ -156,7 +163,7 @@ impl Repairs {
             return needs_order(&format!("store {other} is damaged too"));
         }
         if !case.has_room {
-            return Some(Step::NeedsRoom(self.check_quorums(facts, store, case.since, false).err().map(Box::new)));
+            return Some(Step::NeedsRoom(self.check_replacement(facts, store, case, false).err().map(Box::new)));
         }
         if meta.origin_of(store).is_some_and(|origin| origin.age(at.unix_ms) <= BRAKE) {
             return needs_order("its server was rebuilt within 30 days, so its disk may be failing");
@@ -227,6 +234,9 @@ impl Step {
     }
 
     pub(super) fn needs_proofs(&self) -> bool {
-        matches!(self, Self::NeedsRoom(_) | Self::Scrubbing(_) | Self::Unconfirmed(_) | Self::Permit | Self::Rebuild)
+        match self {
+            Self::NeedsRoom(obstacle) => obstacle.as_deref().is_none_or(Self::needs_proofs),
+            _ => matches!(self, Self::Scrubbing(_) | Self::Unconfirmed(_) | Self::Permit | Self::Rebuild),
+        }
     }
 }

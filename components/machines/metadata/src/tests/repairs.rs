@@ -253,11 +253,13 @@ fn a_disk_that_stays_away_is_replaced_if_the_others_have_a_quorum() {
 #[test]
 fn a_disk_without_room_is_replaced_only_after_the_checks_of_a_rebuild() {
     type Prepare = fn(&mut Cluster);
-    let cases: [(&str, Prepare, bool); 7] = [
+    let cases: [(&str, Prepare, bool); 9] = [
         ("another disk", |_| {}, true),
         ("store 1 has read all", |cluster| cluster.scrubbed_ago_ms = Some(3_600_000), false),
         ("a quorum of whole replicas", |cluster| cluster.keeps_up = vec![1, 3], false),
         ("a quorum of whole replicas", |cluster| cluster.sound = vec![1], false),
+        ("halt", |cluster| cluster.configure("schedule.halt-scheduling", "true").unwrap(), false),
+        ("a limit is 0", |cluster| cluster.configure("schedule.replica-schedule-limit", "0").unwrap(), false),
         ("store 2 is damaged too", |cluster| cluster.spoil(2), false),
         ("last copy", |cluster| cluster.server().has_diverged = true, false),
         ("new address", |cluster| cluster.server().has_moved = true, false),
@@ -270,7 +272,7 @@ fn a_disk_without_room_is_replaced_only_after_the_checks_of_a_rebuild() {
         assert!(!cluster.run(7), "{words}");
         cluster.shows(3, "needs-operator", words);
         let remedies = cluster.bench.view().repair(3.into()).unwrap().remedies;
-        assert!(matches!(remedies[0], types::Remedy::FreeSpace { .. }), "{remedies:?}");
+        assert!(matches!(remedies[..], [types::Remedy::FreeSpace { .. }, _, ..]), "{remedies:?}");
         let replace = types::Remedy::ReplaceDisk { store: Some(StoreId(3)), only_if: None };
         assert_eq!(remedies.contains(&replace), is_replaced, "{words}");
     }

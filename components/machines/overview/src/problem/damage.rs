@@ -59,6 +59,8 @@ fn damaged(poll: &Poll, store: &Store, has_lost_keys: bool) -> Option<Problem> {
     let of = if regions.is_empty() { String::new() } else { format!(" in {}", name("region", &regions)) };
     let wait = |what, time| vec![Remedy::wait(what, 1, time), Remedy::inspect(Kind::StoreDamaged.page())];
     let is_wait = |remedy: &Remedy| matches!(remedy, Remedy::Wait { .. });
+    let is_replacement = |remedy: &Remedy| matches!(remedy, Remedy::ReplaceDisk { .. });
+    let reports_no_damage = own.is_none() && poll.probes.answers.contains_key(&id);
     let (is, next, steps) = match repair {
         // No replica can send such a region. So a drain never ends, and neither do the repairs that wait for it.
         Some(repair) if has_lost_keys && repair.state != SUSPECTED && repair.remedies.iter().all(is_wait) => (
@@ -66,13 +68,15 @@ fn damaged(poll: &Poll, store: &Store, has_lost_keys: bool) -> Option<Problem> {
             "its repair may never end, because some keys of the cluster have no whole replica",
             vec![Remedy::inspect(Kind::NoWholeReplica.page())],
         ),
+        // After a replacement of the disk, the coordinator repeats its advice until it misses the old store.
+        Some(repair) if reports_no_damage && repair.remedies.iter().any(is_replacement) => (
+            "was damaged",
+            "its server reports no damage any more",
+            wait("the coordinator to notice that", REPORT_TIME),
+        ),
         Some(repair) => {
             let is = if repair.state == SUSPECTED { "may be damaged" } else { "is damaged" };
-            // After a replacement of the disk, the coordinator repeats its advice until it misses the old store.
-            let is_replaced = own.is_none() && poll.probes.answers.contains_key(&id);
-            let mut remedies = repair.remedies.clone();
-            remedies.retain(|remedy| !(is_replaced && matches!(remedy, Remedy::ReplaceDisk { .. })));
-            (is, repair.finding.as_deref().unwrap_or(&repair.detail), remedies)
+            (is, repair.finding.as_deref().unwrap_or(&repair.detail), repair.remedies.clone())
         }
         None if own.is_some_and(|own| own.is_shut && own.is_lasting) => {
             ("is damaged", "it stays shut, and its rebuild needs a quorum without it", steps::reach_all(poll))

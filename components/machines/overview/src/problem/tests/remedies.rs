@@ -364,7 +364,7 @@ fn a_disk_is_not_replaced_twice() {
     let steps = [Remedy::FreeSpace { store, bytes: 1 << 30 }, Remedy::ReplaceDisk { store, only_if: None }];
     let repair = json!({ "state": "needs-operator", "finding": "its disk has no room", "remedies": steps });
     poll.stores[2].repair = serde_json::from_value(repair).unwrap();
-    assert_eq!(acts(&poll, Kind::StoreDamaged), "free-space", "the server reports no damage any more");
+    assert_eq!(acts(&poll, Kind::StoreDamaged), "wait inspect", "the server reports no damage any more");
     let damage = json!({ "cause": "7.sst", "is_lasting": true });
     poll.probes.answers.get_mut(&StoreId(3)).unwrap().damage = serde_json::from_value(damage).unwrap();
     assert_eq!(acts(&poll, Kind::StoreDamaged), "free-space replace-disk");
