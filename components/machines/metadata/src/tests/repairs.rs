@@ -275,6 +275,7 @@ fn a_disk_without_room_is_replaced_only_after_the_checks_of_a_rebuild() {
         assert!(matches!(remedies[..], [types::Remedy::FreeSpace { .. }, _, ..]), "{remedies:?}");
         let replace = types::Remedy::ReplaceDisk { store: Some(StoreId(3)), only_if: None };
         assert_eq!(remedies.contains(&replace), is_replaced, "{words}");
+        assert_eq!(remedies[1..] == [replace], is_replaced, "{remedies:?}");
     }
 }
 
